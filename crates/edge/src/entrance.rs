@@ -472,7 +472,8 @@ fn not_taken() -> Refusal {
 /// Who asks, as a header that only nodes read.
 pub(crate) fn write_asker(asker: &Asker) -> String {
     let bytes = asker.to_bytes();
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// Who asks, in the place of a token.

@@ -57,6 +57,7 @@ mod streams;
 mod table_feed;
 mod tables;
 mod takeovers;
+mod takes;
 mod timers;
 mod tls;
 mod tokens;

@@ -5,14 +5,15 @@ use std::sync::LazyLock;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use serde_json::Value;
+use serde_json::{Value, json};
 use utoipa::OpenApi;
 use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{InfoBuilder, LicenseBuilder};
 
 use super::precise;
 use super::problems::{ANY, problems};
-use super::routes::Described;
+use super::routes::{Described, TABLE};
+use super::takes::Takes;
 
 problems!(Problems: ANY);
 
@@ -82,9 +83,24 @@ pub(crate) fn text() -> Bytes {
         let mut value = serde_json::to_value(document()).unwrap_or_default();
         precise::settle_document(&mut value);
         plain(&mut value);
+        name_credentials(&mut value);
         serde_json::to_vec(&value).unwrap_or_default().into()
     });
     TEXT.clone()
+}
+
+/// How to sign in, and where nobody has to.
+fn name_credentials(document: &mut Value) {
+    document["components"]["securitySchemes"] = json!({"token": {
+        "type": "http",
+        "scheme": "bearer",
+        "description": "A token of the cluster, or a JWT of its identity provider. A client certificate does instead. \
+            Neither is needed on loopback until the cluster requires credentials.",
+    }});
+    document["security"] = json!([{}, {"token": []}]);
+    for (method, path, _) in TABLE.iter().filter(|(_, _, takes)| *takes == Takes::Nothing) {
+        document["paths"][path][method]["security"] = json!([]);
+    }
 }
 
 /// Rust's links in descriptions mean nothing outside: [`Row`] becomes `Row`.

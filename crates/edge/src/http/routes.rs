@@ -1,5 +1,5 @@
-//! Every route there is, in one table. A line of it makes both the route and its place in the API's description: the
-//! handler carries `#[utoipa::path]`, and does not compile here without.
+//! Every route there is, in one table. A line of it makes the route, says what it takes of whoever asks, and gives it its place in the API's
+//! description: the handler carries `#[utoipa::path]`, and does not compile here without.
 
 use std::sync::Arc;
 
@@ -7,8 +7,11 @@ use axum::http::{Method, Uri};
 use axum::middleware::from_fn_with_state;
 use axum::routing::{delete, get, patch, post, put};
 use client::wire::{Code, Consistency, Problem};
+use machine::Right::{Administer, Change, Operate, Query, Read, See, Send};
 use utoipa::OpenApi;
 
+use super::collections::APPLICATION as DOCUMENTS;
+use super::takes::Takes::{self, ByEntry, Events, Nothing, Ownership, To, With, Within};
 use super::{
     Api, access, apps, batch, blobs, changes, collections, commands, consumers, conversion, copies, docs, documents,
     dry_run, entries, errors, guard, handover, indexes, level, members, migrations, modules, observe, openapi, queries,
@@ -18,7 +21,7 @@ use super::{
 use crate::codes::Refusal;
 
 macro_rules! routes {
-    ($($method:ident $path:literal => $module:ident::$handler:ident;)*) => {
+    ($($method:ident $path:literal => $module:ident::$handler:ident, $takes:expr;)*) => {
         /// What the handlers say of themselves.
         #[derive(OpenApi)]
         #[openapi(paths($($module::$handler),*), components(schemas(Problem, Consistency)))]
@@ -28,121 +31,121 @@ macro_rules! routes {
             axum::Router::new()$(.route($path, $method($module::$handler)))*
         }
 
-        #[cfg(test)]
-        const TABLE: &[(&str, &str)] = &[$((stringify!($method), $path)),*];
+        /// Method, path, and what it takes.
+        pub(super) const TABLE: &[(&str, &str, Takes)] = &[$((stringify!($method), $path, $takes)),*];
     };
 }
 
 routes! {
-    get "/" => docs::start;
-    get "/healthz" => status::alive;
-    get "/metrics" => observe::metrics;
-    get "/readyz" => status::ready;
-    get "/v1/access" => access::show;
-    put "/v1/access" => access::set;
-    get "/v1/access/check" => access::check;
-    post "/v1/access/recover" => access::recover;
-    get "/v1/access/refused" => access::refused;
-    get "/v1/apps" => apps::list;
-    get "/v1/apps/{app}" => apps::show;
-    post "/v1/apps/{app}/blobs" => blobs::store;
-    post "/v1/apps/{app}/commands" => batch::submit;
-    post "/v1/apps/{app}/commands/{command}" => commands::submit;
-    post "/v1/apps/{app}/conversion" => conversion::steer;
-    post "/v1/apps/{app}/purge" => removal::purge;
-    post "/v1/apps/{app}/queries/{query}" => queries::ask;
-    post "/v1/apps/{app}/remove" => removal::remove;
-    get "/v1/apps/{app}/timers" => timers::list;
-    get "/v1/apps/{app}/usage" => usage::show;
-    get "/v1/apps/{app}/tables" => tables::list;
-    post "/v1/apps/{app}/tables/{table}/purge" => removal::purge_table;
-    delete "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_off;
-    get "/v1/apps/{app}/tables/{table}/changes" => table_feed::follow;
-    put "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_on;
-    get "/v1/apps/{app}/tables/{table}/digest" => tables::digest;
-    get "/v1/apps/{app}/tables/{table}/indexes/{index}/rows" => indexes::rows;
-    get "/v1/apps/{app}/tables/{table}/rows" => tables::rows;
-    get "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row;
-    get "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}" => blobs::read_field;
-    get "/v1/changes" => changes::list;
-    post "/v1/changes" => changes::plan;
-    get "/v1/changes/all" => changes::list_all;
-    post "/v1/changes/dry-run" => dry_run::look;
-    get "/v1/changes/{change}" => changes::show;
-    get "/v1/changes/{change}/watch" => changes::watch;
-    post "/v1/changes/{change}/without" => changes::without;
-    post "/v1/changes/{change}/{step}" => changes::step;
-    get "/v1/collections" => collections::list;
-    get "/v1/collections/{collection}" => collections::show;
-    put "/v1/collections/{collection}" => collections::set;
-    delete "/v1/collections/{collection}" => collections::drop_one;
-    post "/v1/collections/{collection}/bulk" => documents::bulk;
-    get "/v1/collections/{collection}/documents" => documents::list;
-    post "/v1/collections/{collection}/documents" => documents::create;
-    get "/v1/collections/{collection}/documents/{id}" => documents::get_one;
-    put "/v1/collections/{collection}/documents/{id}" => documents::put_one;
-    patch "/v1/collections/{collection}/documents/{id}" => documents::patch_one;
-    delete "/v1/collections/{collection}/documents/{id}" => documents::delete_one;
-    get "/v1/collections/{collection}/documents/{id}/versions" => documents::versions;
-    get "/v1/consumers" => consumers::list;
-    post "/v1/copies" => copies::begin;
-    delete "/v1/copies/{copy}" => copies::end;
-    get "/v1/copies/{copy}/log" => copies::entries;
-    get "/v1/copies/{copy}/snapshots/{index}" => copies::snapshot;
-    get "/v1/docs" => docs::page;
-    get "/v1/docs/{file}" => docs::file;
-    post "/v1/entries/{entry}/skip" => entries::skip;
-    get "/v1/entries/skipped" => entries::skipped;
-    get "/v1/errors" => errors::list;
-    get "/v1/errors/{code}" => errors::show;
-    get "/v1/handover" => handover::show;
-    post "/v1/handover" => handover::step;
-    get "/v1/handover/carried" => handover::carried;
-    post "/v1/handover/reopen" => handover::reopen;
-    get "/v1/level" => level::show;
-    post "/v1/level/hold" => level::hold;
-    post "/v1/level/raise" => level::raise;
-    post "/v1/level/release" => level::release;
-    get "/v1/members" => members::list;
-    post "/v1/members" => members::change;
-    post "/v1/members/dry-run" => members::look_ahead;
-    post "/v1/members/{member}" => members::note;
-    get "/v1/migrations" => migrations::list;
-    post "/v1/migrations" => migrations::plan;
-    post "/v1/migrations/{migration}" => migrations::steer;
-    post "/v1/migrations/{migration}/rows" => migrations::take;
-    put "/v1/modules/{module}" => modules::store;
-    get "/v1/openapi.json" => openapi::show;
-    get "/v1/roles" => roles::list;
-    put "/v1/roles/{role}" => roles::set;
-    delete "/v1/roles/{role}" => roles::remove;
-    put "/v1/roles/{role}/holders/{holder}" => roles::give;
-    delete "/v1/roles/{role}/holders/{holder}" => roles::take;
-    post "/v1/sessions" => sessions::open;
-    get "/v1/settings" => settings::list;
-    put "/v1/settings/{name}" => settings::set;
-    delete "/v1/settings/{name}" => settings::unset;
-    post "/v1/snapshots" => snapshots::make;
-    get "/v1/snapshots/{index}/files/{file}" => snapshots::piece;
-    get "/v1/status" => status::show;
-    get "/v1/streams" => streams::list;
-    get "/v1/streams/{stream}" => streams::read;
-    get "/v1/streams/{stream}/consumers/{name}" => consumers::show;
-    put "/v1/streams/{stream}/consumers/{name}" => consumers::commit;
-    delete "/v1/streams/{stream}/consumers/{name}" => consumers::remove;
-    put "/v1/streams/{stream}/consumers/{name}/event-version" => consumers::pin;
-    post "/v1/streams/{stream}/trim" => streams::trim;
-    get "/v1/takeovers" => takeovers::list;
-    post "/v1/takeovers" => takeovers::plan;
-    post "/v1/takeovers/{takeover}/force" => takeovers::force;
-    get "/v1/tls" => tls::show;
-    post "/v1/tls" => tls::plan;
-    get "/v1/tokens" => tokens::list;
-    post "/v1/tokens" => tokens::make;
-    delete "/v1/tokens/{token}" => tokens::revoke;
-    get "/v1/traces" => observe::traces;
-    post "/v1/verify" => snapshots::verify;
-    get "/v1/watch" => watch::watch;
+    get "/" => docs::start, Nothing;
+    get "/healthz" => status::alive, Nothing;
+    get "/metrics" => observe::metrics, To(See);
+    get "/readyz" => status::ready, Nothing;
+    get "/v1/access" => access::show, To(See);
+    put "/v1/access" => access::set, ByEntry;
+    get "/v1/access/check" => access::check, To(Administer);
+    post "/v1/access/recover" => access::recover, Ownership;
+    get "/v1/access/refused" => access::refused, To(Administer);
+    get "/v1/apps" => apps::list, To(See);
+    get "/v1/apps/{app}" => apps::show, To(See);
+    post "/v1/apps/{app}/blobs" => blobs::store, With(Send, "{app}");
+    post "/v1/apps/{app}/commands" => batch::submit, With(Send, "{app}");
+    post "/v1/apps/{app}/commands/{command}" => commands::submit, Within(Send, "{app}", "{command}");
+    post "/v1/apps/{app}/conversion" => conversion::steer, ByEntry;
+    post "/v1/apps/{app}/purge" => removal::purge, ByEntry;
+    post "/v1/apps/{app}/queries/{query}" => queries::ask, Within(Query, "{app}", "{query}");
+    post "/v1/apps/{app}/remove" => removal::remove, ByEntry;
+    get "/v1/apps/{app}/timers" => timers::list, Within(Read, "{app}", "timers");
+    get "/v1/apps/{app}/usage" => usage::show, To(See);
+    get "/v1/apps/{app}/tables" => tables::list, To(See);
+    post "/v1/apps/{app}/tables/{table}/purge" => removal::purge_table, ByEntry;
+    delete "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_off, ByEntry;
+    get "/v1/apps/{app}/tables/{table}/changes" => table_feed::follow, Within(Read, "{app}", "{table}");
+    put "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_on, ByEntry;
+    get "/v1/apps/{app}/tables/{table}/digest" => tables::digest, Within(Read, "{app}", "{table}");
+    get "/v1/apps/{app}/tables/{table}/indexes/{index}/rows" => indexes::rows, Within(Read, "{app}", "{table}");
+    get "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
+    get "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
+    get "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}" => blobs::read_field, Within(Read, "{app}", "{table}");
+    get "/v1/changes" => changes::list, To(See);
+    post "/v1/changes" => changes::plan, To(Change);
+    get "/v1/changes/all" => changes::list_all, To(See);
+    post "/v1/changes/dry-run" => dry_run::look, To(Change);
+    get "/v1/changes/{change}" => changes::show, To(See);
+    get "/v1/changes/{change}/watch" => changes::watch, To(See);
+    post "/v1/changes/{change}/without" => changes::without, ByEntry;
+    post "/v1/changes/{change}/{step}" => changes::step, ByEntry;
+    get "/v1/collections" => collections::list, To(See);
+    get "/v1/collections/{collection}" => collections::show, To(See);
+    put "/v1/collections/{collection}" => collections::set, ByEntry;
+    delete "/v1/collections/{collection}" => collections::drop_one, ByEntry;
+    post "/v1/collections/{collection}/bulk" => documents::bulk, With(Send, DOCUMENTS);
+    get "/v1/collections/{collection}/documents" => documents::list, Within(Read, DOCUMENTS, "{collection}");
+    post "/v1/collections/{collection}/documents" => documents::create, With(Send, DOCUMENTS);
+    get "/v1/collections/{collection}/documents/{id}" => documents::get_one, Within(Read, DOCUMENTS, "{collection}");
+    put "/v1/collections/{collection}/documents/{id}" => documents::put_one, With(Send, DOCUMENTS);
+    patch "/v1/collections/{collection}/documents/{id}" => documents::patch_one, With(Send, DOCUMENTS);
+    delete "/v1/collections/{collection}/documents/{id}" => documents::delete_one, With(Send, DOCUMENTS);
+    get "/v1/collections/{collection}/documents/{id}/versions" => documents::versions, Within(Read, DOCUMENTS, "{collection}");
+    get "/v1/consumers" => consumers::list, To(See);
+    post "/v1/copies" => copies::begin, To(Operate);
+    delete "/v1/copies/{copy}" => copies::end, To(Operate);
+    get "/v1/copies/{copy}/log" => copies::entries, To(Operate);
+    get "/v1/copies/{copy}/snapshots/{index}" => copies::snapshot, To(Operate);
+    get "/v1/docs" => docs::page, Nothing;
+    get "/v1/docs/{file}" => docs::file, Nothing;
+    post "/v1/entries/{entry}/skip" => entries::skip, To(Operate);
+    get "/v1/entries/skipped" => entries::skipped, To(See);
+    get "/v1/errors" => errors::list, Nothing;
+    get "/v1/errors/{code}" => errors::show, Nothing;
+    get "/v1/handover" => handover::show, To(See);
+    post "/v1/handover" => handover::step, To(Operate);
+    get "/v1/handover/carried" => handover::carried, To(Operate);
+    post "/v1/handover/reopen" => handover::reopen, To(Operate);
+    get "/v1/level" => level::show, To(See);
+    post "/v1/level/hold" => level::hold, ByEntry;
+    post "/v1/level/raise" => level::raise, ByEntry;
+    post "/v1/level/release" => level::release, ByEntry;
+    get "/v1/members" => members::list, To(See);
+    post "/v1/members" => members::change, ByEntry;
+    post "/v1/members/dry-run" => members::look_ahead, To(Operate);
+    post "/v1/members/{member}" => members::note, ByEntry;
+    get "/v1/migrations" => migrations::list, To(See);
+    post "/v1/migrations" => migrations::plan, To(Operate);
+    post "/v1/migrations/{migration}" => migrations::steer, To(Operate);
+    post "/v1/migrations/{migration}/rows" => migrations::take, To(Operate);
+    put "/v1/modules/{module}" => modules::store, To(Change);
+    get "/v1/openapi.json" => openapi::show, Nothing;
+    get "/v1/roles" => roles::list, To(Administer);
+    put "/v1/roles/{role}" => roles::set, To(Administer);
+    delete "/v1/roles/{role}" => roles::remove, To(Administer);
+    put "/v1/roles/{role}/holders/{holder}" => roles::give, To(Administer);
+    delete "/v1/roles/{role}/holders/{holder}" => roles::take, To(Administer);
+    post "/v1/sessions" => sessions::open, ByEntry;
+    get "/v1/settings" => settings::list, To(See);
+    put "/v1/settings/{name}" => settings::set, ByEntry;
+    delete "/v1/settings/{name}" => settings::unset, ByEntry;
+    post "/v1/snapshots" => snapshots::make, To(Operate);
+    get "/v1/snapshots/{index}/files/{file}" => snapshots::piece, To(Operate);
+    get "/v1/status" => status::show, To(See);
+    get "/v1/streams" => streams::list, To(See);
+    get "/v1/streams/{stream}" => streams::read, Events;
+    get "/v1/streams/{stream}/consumers/{name}" => consumers::show, To(See);
+    put "/v1/streams/{stream}/consumers/{name}" => consumers::commit, ByEntry;
+    delete "/v1/streams/{stream}/consumers/{name}" => consumers::remove, ByEntry;
+    put "/v1/streams/{stream}/consumers/{name}/event-version" => consumers::pin, ByEntry;
+    post "/v1/streams/{stream}/trim" => streams::trim, ByEntry;
+    get "/v1/takeovers" => takeovers::list, To(See);
+    post "/v1/takeovers" => takeovers::plan, To(Administer);
+    post "/v1/takeovers/{takeover}/force" => takeovers::force, To(Administer);
+    get "/v1/tls" => tls::show, To(See);
+    post "/v1/tls" => tls::plan, ByEntry;
+    get "/v1/tokens" => tokens::list, To(Administer);
+    post "/v1/tokens" => tokens::make, To(Administer);
+    delete "/v1/tokens/{token}" => tokens::revoke, To(Administer);
+    get "/v1/traces" => observe::traces, To(See);
+    post "/v1/verify" => snapshots::verify, To(Operate);
+    get "/v1/watch" => watch::watch, To(See);
 }
 
 /// Whether supervisors and operators ask that path to see how the cluster is and to steer its changes, and get their answer
@@ -220,7 +223,7 @@ mod tests {
     fn the_document_has_every_route_and_no_other() {
         let routed: BTreeSet<(String, String)> = TABLE
             .iter()
-            .map(|(method, path)| ((*method).to_owned(), (*path).to_owned()))
+            .map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned()))
             .collect();
         assert_eq!(routed.len(), TABLE.len(), "no route stands there twice");
         assert_eq!(described(), routed);
@@ -259,7 +262,7 @@ mod tests {
             .filter(|text| text.starts_with('/') && !text.contains("__private__axum"))
             .map(str::to_owned)
             .collect();
-        let table: BTreeSet<String> = TABLE.iter().map(|(_, path)| (*path).to_owned()).collect();
+        let table: BTreeSet<String> = TABLE.iter().map(|(_, path, _)| (*path).to_owned()).collect();
         assert_eq!(paths, table);
     }
 }

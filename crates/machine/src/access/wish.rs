@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{ANONYMOUS, Right};
+use super::{ANONYMOUS, AUDIT_STREAM, Right};
 use crate::{Body, Catalog, ChangeId, HandoverStep, Subject};
 
 /// What somebody wants to do.
@@ -36,7 +36,17 @@ impl<'a> Wish<'a> {
         }
     }
 
-    /// To do something with a part of it.
+    /// To read a stream. The changes of a table are as good as its rows.
+    #[must_use]
+    pub fn to_follow(stream: &'a str) -> Wish<'a> {
+        match stream.strip_suffix(".changes").and_then(|feed| feed.split_once('.')) {
+            Some((application, table)) => Wish::within(Right::Read, application, table),
+            None if stream == AUDIT_STREAM => Wish::to(Right::Administer),
+            None => Wish::with(Right::Follow, stream),
+        }
+    }
+
+    /// To do something with a part of an application or a stream.
     #[must_use]
     pub fn within(right: Right, of: &'a str, what: &'a str) -> Wish<'a> {
         Wish {

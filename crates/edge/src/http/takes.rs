@@ -1,0 +1,158 @@
+//! What a route takes of whoever asks, before anything else is looked at.
+
+use axum::extract::{MatchedPath, Request};
+use axum::http::Method;
+use machine::{AUDIT_STREAM, Right, Wish};
+
+use super::extract::unescape;
+use super::routes::TABLE;
+
+/// As the table of routes says it. A name in braces is that part of the path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Takes {
+    /// Nothing: whoever watches over a node, and whoever reads the manual.
+    Nothing,
+    /// The secret of the node's data directory.
+    Ownership,
+    /// Any right. The route does nothing but propose an entry, which is judged where it is applied.
+    ByEntry,
+    /// The right to the events of `{stream}`.
+    Events,
+    /// See [`Wish::to`].
+    To(Right),
+    /// See [`Wish::with`].
+    With(Right, &'static str),
+    /// See [`Wish::within`].
+    Within(Right, &'static str, &'static str),
+}
+
+/// What a request asks for.
+pub(super) struct Asked {
+    pub takes: Takes,
+    /// The parameters of its path, unescaped as a handler sees them.
+    parameters: Vec<(&'static str, String)>,
+}
+
+impl Asked {
+    pub fn of(request: &Request) -> Asked {
+        let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+        let asked = match *request.method() {
+            Method::HEAD => "get",
+            _ => request.method().as_str(),
+        };
+        let mut routes = TABLE.iter().copied();
+        let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(asked));
+        let (_, path, takes) = route.unwrap_or(("", "", Takes::To(Right::See)));
+        let parts = path.split('/').zip(request.uri().path().split('/'));
+        let parameters = parts
+            .filter(|(name, _)| name.starts_with('{'))
+            .map(|(name, part)| (name, String::from_utf8_lossy(&unescape(part.as_bytes())).into_owned()));
+        Asked {
+            takes,
+            parameters: parameters.collect(),
+        }
+    }
+
+    /// The right that it takes, if it takes one.
+    pub fn wish(&self) -> Option<Wish<'_>> {
+        let value = |name: &'static str| {
+            let parameter = self.parameters.iter().find(|(known, _)| *known == name);
+            parameter.map_or(name, |(_, value)| value)
+        };
+        Some(match self.takes {
+            Takes::Nothing | Takes::Ownership => return None,
+            // Its consumers and its length too.
+            _ if value("{stream}") == AUDIT_STREAM => Wish::to_follow(AUDIT_STREAM),
+            Takes::ByEntry => Wish::to(Right::See),
+            Takes::Events => Wish::to_follow(value("{stream}")),
+            Takes::To(right) => Wish::to(right),
+            Takes::With(right, of) => Wish::with(right, value(of)),
+            Takes::Within(right, of, what) => Wish::within(right, value(of), value(what)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use axum::body::{Body, to_bytes};
+    use futures::FutureExt;
+    use hyper::service::Service;
+    use hyper_util::service::TowerToHyperService;
+
+    use super::*;
+
+    async fn tell(request: Request) -> String {
+        let asked = Asked::of(&request);
+        match asked.wish() {
+            Some(wish) => wish.to_string(),
+            None if asked.takes == Takes::Ownership => "the data directory".to_owned(),
+            None => "nothing".to_owned(),
+        }
+    }
+
+    fn of(method: Method, path: &str) -> String {
+        let paths: BTreeSet<&str> = TABLE.iter().map(|(_, path, _)| *path).collect();
+        let route = |router: axum::Router, path| router.route(path, axum::routing::any(tell));
+        let router = TowerToHyperService::new(paths.into_iter().fold(axum::Router::new(), route));
+        let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
+        let told = async {
+            to_bytes(router.call(request).await.unwrap().into_body(), 100)
+                .await
+                .unwrap()
+        };
+        String::from_utf8(told.now_or_never().unwrap().to_vec()).unwrap()
+    }
+
+    #[test]
+    fn a_right_names_only_parameters_of_its_path() {
+        for (_, path, takes) in TABLE {
+            let shown = format!("{takes:?}");
+            for name in shown.split('"').filter(|name| name.starts_with('{')) {
+                assert!(path.contains(name), "{path}: {name}");
+            }
+        }
+    }
+
+    #[test]
+    fn each_path_takes_the_right_to_what_it_shows_or_does() {
+        for (path, right) in [
+            ("/", "nothing"),
+            ("/healthz", "nothing"),
+            ("/v1/docs/reference.css", "nothing"),
+            ("/metrics", "see"),
+            ("/v1/status", "see"),
+            ("/v1/apps/ledger", "see"),
+            ("/v1/apps/ledger/tables/accounts/rows/ada", "read ledger accounts"),
+            ("/v1/apps/ledger/tables/accounts/changes", "read ledger accounts"),
+            ("/v1/collections/books/documents/dune", "read documents books"),
+            ("/v1/collections/books", "see"),
+            ("/v1/streams/ledger.transfers", "follow ledger.transfers"),
+            ("/v1/streams/ledger.accounts.changes", "read ledger accounts"),
+            ("/v1/apps/ledger/timers", "read ledger timers"),
+            ("/v1/streams/audit", "administer"),
+            ("/v1/streams/audi%74", "administer"),
+            ("/v1/tokens", "administer"),
+            ("/v1/copies/7/log", "operate"),
+        ] {
+            assert_eq!(of(Method::GET, path), right, "{path}");
+        }
+        for (path, right) in [
+            ("/v1/apps/ledger/commands/open", "send ledger open"),
+            ("/v1/apps/ledger/commands", "send ledger"),
+            ("/v1/apps/ledger/queries/total", "query ledger total"),
+            ("/v1/collections/books/bulk", "send documents"),
+            ("/v1/members/b", "see"),
+            ("/v1/entries/7/skip", "operate"),
+            ("/v1/migrations", "operate"),
+            ("/v1/takeovers", "administer"),
+            ("/v1/changes/dry-run", "change"),
+            ("/v1/changes/5/abort", "see"),
+            ("/v1/streams/audi%74/trim", "administer"),
+            ("/v1/access/recover", "the data directory"),
+        ] {
+            assert_eq!(of(Method::POST, path), right, "{path}");
+        }
+    }
+}
