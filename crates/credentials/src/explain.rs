@@ -1,8 +1,12 @@
 //! Why a handshake failed, for the log of whoever sees it: what, and what to do. The other side hears no more than TLS tells it.
 
 use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
+use environment::Stream;
 use rustls::{AlertDescription, CertificateError, Error};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Who the other side is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,8 +89,11 @@ fn name_in(shown: &str) -> &str {
 
 fn of_alert(alert: AlertDescription) -> String {
     let text = match alert {
-        AlertDescription::UnknownCA => "it does not trust the authority that has issued this side's certificate (--ca)",
-        AlertDescription::CertificateExpired => "this side's certificate has expired, by its clock",
+        // The second: one that it trusts has the same name.
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            "it does not trust the authority that has issued this side's certificate (--ca)"
+        }
+        AlertDescription::CertificateExpired => "this side's certificate has expired or is not good yet, by its clock",
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             "it does not take this side's certificate; its log says why"
         }
@@ -96,4 +103,41 @@ fn of_alert(alert: AlertDescription) -> String {
         other => return format!("{other:?}"),
     };
     text.to_owned()
+}
+
+/// A connection to a server. Under TLS 1.3 a client has ended its handshake before the server looks at its certificate, so a refusal
+/// comes with the first read (RFC 8446, section 2).
+pub(crate) struct Explaining<S>(pub S);
+
+impl<S: Stream> AsyncRead for Explaining<S> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.0).poll_read(context, into);
+        read.map_err(|error| explained(Other::Server, error))
+    }
+}
+
+impl<S: Stream> AsyncWrite for Explaining<S> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
 }

@@ -18,13 +18,16 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::explain::{Other, explained};
+use crate::explain::{Explaining, Other, explained};
 use crate::files::Error;
 use crate::lately::Lately;
 use crate::{Certificate, Files, Material, Proof, Rewound, TLS_FIRST_BYTE};
 
 /// How often the files are looked at, at most: they are small.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// For how long, and for how many bytes, a connection stays open once its handshake was refused.
+const LINGER_MAX: Duration = Duration::from_millis(500);
+const LINGER_BYTES_MAX: u64 = 64 << 10;
 /// Connections that can be taken up again without a whole handshake.
 const SESSIONS_KEPT: usize = 4096;
 
@@ -223,8 +226,13 @@ impl Keeper {
             Purpose::Nodes => ready.nodes.clone(),
         };
         let config = config.ok_or_else(|| io::Error::other("there is no certificate to show"))?;
-        let accepted = TlsAcceptor::from(config).accept(stream).await;
-        let stream = accepted.map_err(|error| explained(Other::Client, error))?;
+        let stream = match TlsAcceptor::from(config).accept(stream).into_fallible().await {
+            Ok(stream) => stream,
+            Err((error, stream)) => {
+                self.linger(stream).await;
+                return Err(explained(Other::Client, error));
+            }
+        };
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let certificate = chain
             .first()
@@ -243,6 +251,13 @@ impl Keeper {
             is_secure: true,
             certificate,
         })
+    }
+
+    /// Lets the other side read why it is refused: a socket that is closed with unread bytes is reset, and the alert is lost.
+    async fn linger(&self, stream: Box<dyn Stream>) {
+        let (mut rest, mut nowhere) = (stream.take(LINGER_BYTES_MAX), tokio::io::sink());
+        let read = std::pin::pin!(tokio::io::copy(&mut rest, &mut nowhere));
+        futures::future::select(read, self.clock.sleep_until(self.clock.now() + LINGER_MAX)).await;
     }
 
     /// Whether a certificate that was taken once still is. Its holder is there.
@@ -281,7 +296,7 @@ impl Keeper {
         })?;
         let connected = TlsConnector::from(self.ready().out.clone()).connect(name, stream).await;
         match connected {
-            Ok(stream) => Ok(Box::new(stream)),
+            Ok(stream) => Ok(Box::new(Explaining(stream))),
             Err(error) => Err(explained(Other::Server, error)),
         }
     }

@@ -280,13 +280,38 @@ fn color(word: &str) -> ColorWhen {
 /// # Errors
 /// How the process is to end: there is nothing to run.
 pub fn parse(words: &[OsString], wanted: Wanted) -> Result<Arguments, Exit> {
+    let (arguments, asks_for_tls) = parse_in_context(words, wanted)?;
+    if asks_for_tls && arguments.credentials.authorities.is_none() {
+        let stopped = Stopped::usage(
+            "an address begins with https://, and no authority is named whose certificates are taken; nothing was sent",
+            "Name its certificate with --ca. For a public authority that is the system's file, such as /etc/ssl/certs/ca-certificates.crt.",
+        );
+        output::error(&stopped.into(), wanted.json);
+        return Err(Exit::Usage);
+    }
+    Ok(arguments)
+}
+
+/// Whether the address of a node that this process connects to begins with `https://`.
+fn names_https(matches: &clap::ArgMatches) -> bool {
+    let given = ["at", "to"]
+        .into_iter()
+        .filter_map(|flag| matches.try_get_raw(flag).ok()?);
+    given
+        .flatten()
+        .any(|address| address.as_encoded_bytes().trim_ascii().starts_with(b"https://"))
+        || matches.subcommand().is_some_and(|(_, matches)| names_https(matches))
+}
+
+/// The arguments, and whether they [name https](names_https).
+fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bool), Exit> {
     let choice = match wanted.color {
         ColorWhen::Auto => ColorChoice::Auto,
         ColorWhen::Always => ColorChoice::Always,
         ColorWhen::Never => ColorChoice::Never,
     };
     let command = without_empty_variables(Arguments::command().color(choice));
-    let understand = |command: clap::Command| -> Result<Arguments, clap::Error> {
+    let understand = |command: clap::Command| -> Result<(Arguments, bool), clap::Error> {
         let matches = command.try_get_matches_from(words)?;
         let mut arguments = Arguments::from_arg_matches(&matches)?;
         let says = |flag| contexts::value_of(words, flag).is_some();
@@ -295,27 +320,27 @@ pub fn parse(words: &[OsString], wanted: Wanted) -> Result<Arguments, Exit> {
             arguments.credentials.token_file = None;
             arguments.credentials.without_variable = true;
         }
-        Ok(arguments)
+        Ok((arguments, names_https(&matches)))
     };
     let error = match understand(command.clone()) {
-        Ok(arguments) if arguments.command.goes_by_context() => {
+        Ok((arguments, https)) if arguments.command.goes_by_context() => {
             let chosen = contexts::chosen(words).map_err(|stopped| {
                 let exit = stopped.exit;
                 output::error(&stopped.into(), wanted.json);
                 exit
             })?;
             let Some(context) = chosen else {
-                return Ok(arguments);
+                return Ok((arguments, https));
             };
             match understand(at_context(command, &context)) {
-                Ok(mut arguments) => {
+                Ok((mut arguments, https)) => {
                     context.fill(&mut arguments.credentials);
-                    return Ok(arguments);
+                    return Ok((arguments, https));
                 }
                 Err(error) => error,
             }
         }
-        Ok(arguments) => return Ok(arguments),
+        Ok(understood) => return Ok(understood),
         Err(error) => error,
     };
     if !error.use_stderr() {

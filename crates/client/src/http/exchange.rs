@@ -1,3 +1,4 @@
+use environment::channel::oneshot;
 use environment::{Environment, Moment, timeout};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -39,12 +40,19 @@ pub(super) async fn exchange(
         Ok(made) => made,
         Err(error) => return Err(failed(false, error.to_string())),
     };
+    let (end, ended) = oneshot::channel();
     environment.spawn("client-http", async move {
-        // Whoever waits for the answer hears of the error; a body that is dropped early ends in one too.
-        let _ = connection.await;
+        // Mostly nobody listens: a body that is dropped early ends in an error too.
+        let _ = end.send(connection.await);
     });
-    let left = until - environment.clock.now();
-    match timeout(environment, left, sender.send_request(prepared)).await {
+    let answered = async {
+        match sender.send_request(prepared).await {
+            // The connection failed before it took the request, and alone knows why: a certificate was refused, for one.
+            Err(error) if error.is_canceled() => Err(ended.await.ok().and_then(Result::err).unwrap_or(error)),
+            answered => answered,
+        }
+    };
+    match timeout(environment, until - environment.clock.now(), answered).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(true, describe(&error))),
         Err(_) => Err(failed(true, "no answer in time".into())),
