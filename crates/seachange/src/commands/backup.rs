@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use client::Admin;
-use client::wire::{SnapshotFile, SnapshotRecord};
+use client::wire::SnapshotRecord;
 use environment::{Disk, Environment};
 use store::snapshot::{Reader, SNAPSHOT_FILE, STREAMS_DIRECTORY};
 use store::streams;
@@ -71,7 +70,7 @@ impl Arguments {
 }
 
 /// A backup that was taken.
-pub struct Taken {
+struct Taken {
     snapshot: SnapshotRecord,
     rows: u64,
 }
@@ -80,7 +79,7 @@ pub struct Taken {
 ///
 /// # Errors
 /// See [`Arguments::run`].
-pub async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<Taken> {
+async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<Taken> {
     let disk = &*environment.disk;
     if disk.exists(to)? && !disk.list(to)?.is_empty() {
         let remedy = "Name a directory that is new or empty.";
@@ -101,11 +100,16 @@ pub async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) 
     let progress = Progress::new(Some(total), cluster.json);
     let mut copied = 0;
     for file in &snapshot.files {
-        copy(&node, disk, to, &snapshot, file, |bytes| {
-            copied += bytes;
+        copy(disk, to, (&file.name, file.bytes), async |at| {
+            let piece = node
+                .snapshot_piece(snapshot.index, &file.name, at)
+                .await
+                .map_err(explain)?;
+            copied += piece.len() as u64;
             progress.show(copied, || {
                 format!("copied {} of {} bytes", output::grouped(copied), output::grouped(total))
             });
+            Ok(piece)
         })
         .await?;
     }
@@ -115,31 +119,26 @@ pub async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) 
     Ok(Taken { snapshot, rows })
 }
 
-async fn copy(
-    node: &Admin,
+/// Copies a file of a snapshot, of that name and length, whose bytes from a position on `piece_at` gives.
+pub(super) async fn copy(
     disk: &dyn Disk,
     to: &Path,
-    snapshot: &SnapshotRecord,
-    file: &SnapshotFile,
-    mut progress: impl FnMut(u64),
+    (name, bytes): (&str, u64),
+    mut piece_at: impl AsyncFnMut(u64) -> anyhow::Result<bytes::Bytes>,
 ) -> anyhow::Result<()> {
-    let path = local(to, &file.name)?;
+    let path = local(to, name)?;
     let directory = path.parent().unwrap_or(to);
     disk.create_dir_all(directory)?;
     let local = disk.create_new(&path).with_context(|| path.display().to_string())?;
     let mut at = 0;
-    while at < file.bytes {
-        let piece = node
-            .snapshot_piece(snapshot.index, &file.name, at)
-            .await
-            .map_err(explain)?;
+    while at < bytes {
+        let piece = piece_at(at).await?;
         if piece.is_empty() {
-            let what = format!("{} ended after {at} of {} bytes", file.name, file.bytes);
+            let what = format!("{name} ended after {at} of {bytes} bytes");
             return Err(Stopped::failed(what, "Begin the backup again.").into());
         }
         local.write_all_at(&piece, at)?;
         at += piece.len() as u64;
-        progress(piece.len() as u64);
     }
     local.sync_data()?;
     disk.sync_dir(directory)?;

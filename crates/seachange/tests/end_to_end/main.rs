@@ -14,6 +14,7 @@ mod dev;
 mod flights;
 mod formats;
 mod killed;
+mod load;
 mod lost_voter;
 mod members;
 mod migrate;

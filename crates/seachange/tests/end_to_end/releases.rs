@@ -11,6 +11,8 @@ use seachange::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, app, program, run};
+use crate::load::Load;
+use crate::signed::{Certificates, Signed};
 
 const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
 /// How often the file of 2,000 flights is sent for each order.
@@ -264,4 +266,47 @@ async fn the_command_lines_of_both_releases_work_with_nodes_of_the_other() {
         gives(&["verify"]);
         cluster.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_the_first_release_is_upgraded_and_secured_and_no_request_fails() {
+    let Some(old) = first_release() else {
+        return;
+    };
+    let environment = environment::real::environment();
+    let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+    ok(
+        &old,
+        &cluster,
+        &["app", "install", &app("ledger-1").display().to_string()],
+    );
+    let certificates = Certificates::new();
+    let plain = Load::start(&cluster, environment.clone(), "plain");
+    plain.goes_on().await;
+    // One restart of each node brings the binary and the certificate.
+    for node in 0..3 {
+        cluster.add_flags(node, certificates.flags());
+        replace(&mut cluster, node, program()).await;
+        plain.goes_on().await;
+    }
+    let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
+    secure.goes_on().await;
+    let mut sent = plain.end().await;
+    let nobody = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    assert!(comes(&environment, || nobody.run(&["level", "raise"]).code == 0).await);
+    secure.goes_on().await;
+    let admin = certificates.administrator(&cluster, 0, "admin");
+    admin.ok(&["role", "give", "client", "ada"]);
+    admin.ok(&["access", "require"]);
+    secure.goes_on().await;
+    admin.ok(&["tls", "require", "--finalize"]);
+    secure.goes_on().await;
+    sent += secure.end().await;
+    assert_eq!(
+        admin.ok(&["scan", "ledger", "accounts", "--all"]).lines().count() as u64,
+        sent
+    );
+    nobody.fails(&["status"], "unauthenticated");
+    assert!(CommandLine::of(&cluster).run(&["status"]).err.contains("TLS"));
+    cluster.stop().await;
 }

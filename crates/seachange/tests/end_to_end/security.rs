@@ -1,15 +1,12 @@
 //! Certificates, tokens and roles as their users have them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
-use client::{Client, Http, HttpRequest, Options};
-use environment::Environment;
-use environment::channel::oneshot;
+use client::{Http, HttpRequest, Options};
 use machine::codec::Codec;
 use machine::{Asker, Caller};
 
 use crate::binary::{CommandLine, cluster, program, run};
+use crate::load::Load;
+use crate::served::Served;
 use crate::signed::{Certificates, Signed};
 
 const ADA: &str = r#"{"id":"ada","owner":"Ada","balance":100}"#;
@@ -115,13 +112,19 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
 
     let other = Certificates::new();
     let eve = Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
-    eve.fails(&["status"], "");
+    eve.fails(&["status"], "it does not trust the authority");
+    let https = format!("https://{}", cluster.addresses()[0]);
+    assert!(plain.fails(2, &["status", "--at", &https]).contains("--ca"));
+    line.ok(&["status", "--at", &https]);
     line.ok(&["tls", "trust", &other.text("ca.crt"), "--finalize"]);
     eve.ok(&["status"]);
     // The nodes' own certificates are of the first authority.
     let texts = [&certificates, &other].map(|of| std::fs::read_to_string(of.path("ca.crt")).unwrap());
     std::fs::write(certificates.path("both.crt"), texts.concat()).unwrap();
     let (old, both) = (certificates.text("ca.crt"), certificates.text("both.crt"));
+    line.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
+    let load = Load::start(&cluster, certificates.trusting("both.crt", None), "during");
+    load.goes_on().await;
     let asked = line.line.follow(&["tls", "distrust", &old, "--ca", &both]);
     for file in ["node.crt", "node.key"] {
         std::fs::copy(other.path(file), certificates.path(file)).unwrap();
@@ -129,7 +132,12 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
     let ended = asked.ended();
     assert_eq!(ended.code, 0, "{ended:?}");
     let new = Signed::new(&cluster, &[("--ca", &other.path("ca.crt"))]);
-    new.ok(&["status"]);
+    load.goes_on().await;
+    let sent = load.end().await;
+    assert_eq!(
+        new.ok(&["scan", "ledger", "accounts", "--all"]).lines().count() as u64,
+        sent
+    );
     let ada = Signed::new(
         &cluster,
         &[
@@ -137,7 +145,7 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
             ("--certificate", &certificates.path("ada.crt")),
         ],
     );
-    ada.fails(&["status"], "");
+    ada.fails(&["status"], "it does not trust the authority");
     cluster.stop().await;
 }
 
@@ -146,43 +154,20 @@ async fn a_cluster_gets_its_certificates_node_by_node_and_no_request_fails() {
     let (mut cluster, environment) = cluster(3).await;
     CommandLine::of(&cluster).install("ledger-1");
     let certificates = Certificates::new();
-    let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-    let addresses = cluster.addresses();
-    let send = |environment: Environment, prefix: &'static str| {
-        let client = Client::connect(environment, Options::new(addresses.clone())).unwrap();
-        let (stop, sent) = (stop.clone(), sent.clone());
-        let (done, ended) = oneshot::channel();
-        environment::real::environment().spawn("client", async move {
-            let mut number = 0;
-            while !stop.load(Ordering::Relaxed) {
-                let payload = format!(r#"{{"id":"{prefix}{number}","owner":"x","balance":1}}"#);
-                client.submit("ledger", "open", 1, payload).await.unwrap();
-                sent.fetch_add(1, Ordering::Relaxed);
-                number += 1;
-            }
-            done.send(()).unwrap();
-        });
-        ended
-    };
-    let plain = send(environment.clone(), "plain-");
+    let plain = Load::start(&cluster, environment, "plain");
     for number in 0..3 {
         cluster.stop_node(number).await.unwrap();
         cluster.add_flags(number, certificates.flags());
         cluster.restart(number).await.unwrap();
-        let before = sent.load(Ordering::Relaxed);
-        while sent.load(Ordering::Relaxed) < before + 20 {
-            environment.sleep(std::time::Duration::from_millis(10)).await;
-        }
+        plain.goes_on().await;
     }
     // Those that speak TLS and those that do not are served side by side.
-    let secure = send(certificates.environment(Some("ada")), "secure-");
+    let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
     let line = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     line.fails(&["tls", "require", "--dry-run"], "127.0.0.1 speaks plaintext");
-    stop.store(true, Ordering::Relaxed);
-    plain.await.unwrap();
-    secure.await.unwrap();
+    let sent = plain.end().await + secure.end().await;
     let rows = line.ok(&["scan", "ledger", "accounts", "--all"]);
-    assert_eq!(rows.lines().count() as u64, sent.load(Ordering::Relaxed));
+    assert_eq!(rows.lines().count() as u64, sent);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -347,4 +332,36 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
     .ok(&["migrate", "revert"]);
     bob(&blue).fails(&read, "unauthenticated");
     assert!(ada(&blue).ok(&read).contains("Ada"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_a_secured_node_is_restored_without_its_tokens() {
+    let certificates = Certificates::new();
+    let mut cluster = certificates.cluster(1, &[]).await;
+    let admin = certificates.administrator(&cluster, 0, "admin");
+    admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
+    admin.ok(&["send", "ledger", "open", ADA]);
+    admin.ok(&["access", "require"]);
+    admin.ok(&["tls", "require", "--finalize"]);
+    cluster.kill(0).unwrap();
+    let (from, data) = (
+        cluster.nodes()[0].data().display().to_string(),
+        certificates.text("restored"),
+    );
+    admin.line.ok(&["restore", "--from", &from, "--data", &data]);
+    let restored = Served::start(data.as_ref(), "restored", None);
+    let line = CommandLine::at(restored.http().to_owned());
+    let read = |token| {
+        line.run(&[
+            "get",
+            "ledger",
+            "accounts",
+            "ada",
+            "--token-file",
+            &certificates.text(token),
+        ])
+    };
+    assert!(read("admin").err.contains("unauthenticated"));
+    certificates.file("next", &line.ok(&["access", "begin", "--data", &data]));
+    assert!(read("next").out.contains("Ada"));
 }

@@ -76,14 +76,14 @@ impl Certificates {
 
     /// The environment of somebody who trusts the authority.
     pub fn environment(&self, name: Option<&str>) -> Environment {
+        self.trusting("ca.crt", name)
+    }
+
+    /// The same for the authorities in another file.
+    pub fn trusting(&self, authorities: &str, name: Option<&str>) -> Environment {
         let environment = environment::real::environment();
-        let files = match name {
-            Some(name) => Files::in_directory(self.0.path(), name),
-            None => Files {
-                authorities: Some(self.path("ca.crt")),
-                ..Files::default()
-            },
-        };
+        let mut files = name.map_or_else(Files::default, |name| Files::in_directory(self.0.path(), name));
+        files.authorities = Some(self.path(authorities));
         let keeper = Keeper::open(&environment, files).unwrap();
         SecureNetwork::around(environment, Some(keeper), Plaintext::Refused, None)
     }

@@ -3,20 +3,21 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use environment::{BoxFuture, Environment, Listener, Network, Stream};
-use machine::Recover;
+use machine::{Cluster, ReadError, Recover};
 
+use crate::assemble::{assemble, real_state};
 use crate::commands::backup;
 use crate::commands::recover::backend;
 use crate::config::{Config, Flags};
-use crate::connection::ClusterFlags;
 use crate::exit::Stopped;
-use crate::running::Running;
 
-/// Seconds for which the copy may take to serve: it applies what it had not applied yet.
-const SERVING_SECONDS_MAX: u32 = 600;
+/// How long the copy may take to serve: it applies what it had not applied yet.
+const SERVING_TIME_MAX: Duration = Duration::from_secs(600);
+const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// Whether that is the data directory of a node, and no backup.
 pub fn is_data(from: &Path) -> bool {
@@ -58,16 +59,27 @@ pub async fn backup(environment: &Environment, from: &Path, place: &Path) -> any
         network: Arc::new(NoWayOut(environment.network.clone())),
         ..environment.clone()
     };
-    let running = Running::start(Config::load(&flags)?, alone, Vec::new()).await?;
-    let cluster = ClusterFlags {
-        at: vec![running.http_address().to_string()],
-        json: true,
-        timeout: SERVING_SECONDS_MAX,
-        here: true,
-    };
-    let taken = backup::take(&to, &cluster, environment).await;
+    let config = Config::load(&flags)?;
+    let running = assemble(&config, alone, Vec::new().into(), real_state(&config)).await?;
+    let taken = take(environment, &*running.node().cluster(), &to).await;
     running.shutdown().await;
-    taken.map(|_| to)
+    taken.map(|()| to)
+}
+
+/// Takes the snapshot past the node's port, and so without credentials: whoever can read its directory has all of it already.
+async fn take(environment: &Environment, node: &dyn Cluster, to: &Path) -> anyhow::Result<()> {
+    let deadline = environment.clock.now() + SERVING_TIME_MAX;
+    let snapshot = loop {
+        match node.snapshot().await {
+            Err(ReadError::Unconfirmed(_)) if environment.clock.now() < deadline => environment.sleep(ASK_AGAIN).await,
+            made => break made.context("the copy of the node gives no snapshot")?,
+        }
+    };
+    for file in &snapshot.files {
+        let piece = async |at| Ok(node.snapshot_piece(snapshot.index, file.name.clone(), at).await?);
+        backup::copy(&*environment.disk, to, (&file.name, file.bytes), piece).await?;
+    }
+    Ok(())
 }
 
 /// A network that leads nowhere: whoever asks at this node is answered, and it calls nobody. Members of its cluster that still run must not

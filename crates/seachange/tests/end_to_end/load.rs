@@ -1,0 +1,48 @@
+//! A client that opens accounts of the ledger, one after the other, while a test changes the cluster.
+
+use std::time::Duration;
+
+use client::{Client, Options};
+use environment::Environment;
+use seachange::local_cluster::LocalCluster;
+use tokio::sync::{oneshot, watch};
+
+/// Leaves the processors to the tests beside it.
+const PACE: Duration = Duration::from_millis(5);
+
+pub struct Load {
+    sent: watch::Receiver<u64>,
+    ended: oneshot::Receiver<u64>,
+}
+
+impl Load {
+    pub fn start(cluster: &LocalCluster, environment: Environment, prefix: &'static str) -> Load {
+        let client = Client::connect(environment.clone(), Options::new(cluster.addresses())).unwrap();
+        let ((count, sent), (done, ended)) = (watch::channel(0), oneshot::channel());
+        environment.clone().spawn("load", async move {
+            let mut number = 0;
+            while count.send(number).is_ok() {
+                let payload = format!(r#"{{"id":"{prefix}-{number}","owner":"x","balance":1}}"#);
+                client.submit("ledger", "open", 1, payload).await.unwrap();
+                number += 1;
+                environment.sleep(PACE).await;
+            }
+            let _ = done.send(number);
+        });
+        Load { sent, ended }
+    }
+
+    /// Waits until some more commands were acknowledged.
+    pub async fn goes_on(&self) {
+        let (mut sent, before) = (self.sent.clone(), *self.sent.borrow());
+        sent.wait_for(|sent| *sent >= before + 20)
+            .await
+            .expect("no request fails");
+    }
+
+    /// How many commands were acknowledged.
+    pub async fn end(self) -> u64 {
+        drop(self.sent);
+        self.ended.await.expect("no request fails")
+    }
+}
