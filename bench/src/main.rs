@@ -72,7 +72,7 @@ struct Arguments {
     /// Connections over which they are spread
     #[arg(long, default_value_t = 4)]
     connections: usize,
-    /// Systems, of seachange, etcd, nats-sync and nats; all without it
+    /// Systems, of seachange, seachange-tls, etcd, etcd-tls, nats-sync and nats; all without it
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// Works, of idle, write, batch, read and kill; all without it

@@ -1,14 +1,20 @@
 use std::path::Path;
 
 use anyhow::Context;
-use etcd_client::{Client, KvClient};
+use etcd_client::{Certificate, Client, ConnectOptions, Identity, KvClient, TlsOptions};
 
-use super::{Address, Programs, command};
+use super::{Address, Programs, Tls, command};
 use crate::processes::{Process, free_ports, until};
 
-pub async fn start(programs: &Programs, place: &Path, nodes: &mut Vec<Process>) -> anyhow::Result<Address> {
+pub async fn start(
+    programs: &Programs,
+    place: &Path,
+    nodes: &mut Vec<Process>,
+    tls: Option<&Tls>,
+) -> anyhow::Result<Address> {
     let ports = free_ports(6)?;
-    let url = |port: u16| format!("http://127.0.0.1:{port}");
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
     let members: Vec<String> = (0..3)
         .map(|number| format!("n{number}={}", url(ports[number + 3])))
         .collect();
@@ -38,11 +44,19 @@ pub async fn start(programs: &Programs, place: &Path, nodes: &mut Vec<Process>) 
             "--log-level",
             "error",
         ]);
+        if let Some(tls) = tls {
+            for port in ["", "peer-"] {
+                serve.arg(format!("--{port}client-cert-auth"));
+                for (flag, file) in [("trusted-ca", "ca.crt"), ("cert", "node.crt"), ("key", "node.key")] {
+                    serve.arg(format!("--{port}{flag}-file")).arg(tls.file(file));
+                }
+            }
+        }
         nodes.push(Process::start(serve, &place.join(format!("{number}.log")))?);
     }
     let all: Vec<String> = ports[..3].iter().map(|port| url(*port)).collect();
     until("etcd", async || {
-        let mut client = Client::connect(&all, None).await?;
+        let mut client = Client::connect(&all, tls.map(options).transpose()?).await?;
         client.put("ready", "yes", None).await?;
         Ok(())
     })
@@ -50,17 +64,17 @@ pub async fn start(programs: &Programs, place: &Path, nodes: &mut Vec<Process>) 
     Ok(Address::Etcd(all))
 }
 
-pub async fn connect(urls: &[String], leader_alone: bool) -> anyhow::Result<KvClient> {
+pub async fn connect(urls: &[String], tls: Option<&Tls>, leader_alone: bool) -> anyhow::Result<KvClient> {
     let asked = match leader_alone {
-        true => vec![urls[leader(urls).await?].clone()],
+        true => vec![urls[leader(urls, tls).await?].clone()],
         false => urls.to_vec(),
     };
-    Ok(Client::connect(asked, None).await?.kv_client())
+    Ok(Client::connect(asked, tls.map(options).transpose()?).await?.kv_client())
 }
 
-pub async fn leader(urls: &[String]) -> anyhow::Result<usize> {
+pub async fn leader(urls: &[String], tls: Option<&Tls>) -> anyhow::Result<usize> {
     for (number, url) in urls.iter().enumerate() {
-        let mut client = Client::connect([url], None).await?;
+        let mut client = Client::connect([url], tls.map(options).transpose()?).await?;
         let status = client.status().await?;
         let itself = status
             .header()
@@ -71,4 +85,12 @@ pub async fn leader(urls: &[String]) -> anyhow::Result<usize> {
         }
     }
     anyhow::bail!("no node of etcd leads")
+}
+
+fn options(tls: &Tls) -> anyhow::Result<ConnectOptions> {
+    let read = |name| std::fs::read(tls.file(name));
+    let tls = TlsOptions::new()
+        .ca_certificate(Certificate::from_pem(read("ca.crt")?))
+        .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
+    Ok(ConnectOptions::new().with_tls(tls))
 }

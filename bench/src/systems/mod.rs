@@ -3,6 +3,7 @@
 mod etcd;
 mod nats;
 pub mod seachange;
+mod tls;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +11,7 @@ use std::process::Command;
 use anyhow::Context;
 use bytes::Bytes;
 
+use self::tls::Tls;
 use crate::processes::Process;
 
 /// Where the programs are.
@@ -28,7 +30,11 @@ pub struct Programs {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum System {
     Seachange,
+    /// With mutual TLS, and rights that are checked.
+    SeachangeTls,
     Etcd,
+    /// With mutual TLS.
+    EtcdTls,
     /// JetStream that syncs before it acknowledges.
     NatsSync,
     /// JetStream as it comes: it syncs every two minutes.
@@ -36,7 +42,14 @@ pub enum System {
 }
 
 /// Every system, Seachange first.
-pub const ALL: [System; 4] = [System::Seachange, System::Etcd, System::NatsSync, System::Nats];
+pub const ALL: [System; 6] = [
+    System::Seachange,
+    System::SeachangeTls,
+    System::Etcd,
+    System::EtcdTls,
+    System::NatsSync,
+    System::Nats,
+];
 
 /// Servers of each system.
 const NODES: usize = 3;
@@ -45,6 +58,7 @@ const NODES: usize = 3;
 pub struct Cluster {
     pub nodes: Vec<Process>,
     address: Address,
+    tls: Option<Tls>,
     // Declared last, so that the servers are gone when it goes.
     directory: tempfile::TempDir,
 }
@@ -71,7 +85,9 @@ impl System {
     pub fn name(self) -> &'static str {
         match self {
             System::Seachange => "seachange",
+            System::SeachangeTls => "seachange-tls",
             System::Etcd => "etcd",
+            System::EtcdTls => "etcd-tls",
             System::NatsSync => "nats-sync",
             System::Nats => "nats",
         }
@@ -80,8 +96,8 @@ impl System {
     /// What an acknowledgement says about the disk.
     pub fn syncs(self) -> &'static str {
         match self {
-            System::Seachange => "fdatasync on a majority, applied by a WASM application",
-            System::Etcd => "fdatasync on a majority, applied",
+            System::Seachange | System::SeachangeTls => "fdatasync on a majority, applied by a WASM application",
+            System::Etcd | System::EtcdTls => "fdatasync on a majority, applied",
             System::NatsSync => "fsync on a majority (sync_interval: always)",
             System::Nats => "in the page cache of a majority: synced every two minutes only",
         }
@@ -89,14 +105,14 @@ impl System {
 
     /// Whether its values can be read back by key, as new as the last acknowledged write.
     pub fn reads(self) -> bool {
-        matches!(self, System::Seachange | System::Etcd)
+        !matches!(self, System::NatsSync | System::Nats)
     }
 
     /// Starts three servers on empty directories under `place`.
     pub async fn start(self, programs: &Programs, place: &Path) -> anyhow::Result<Cluster> {
-        let start = async |place: &Path, nodes: &mut Vec<Process>| match self {
-            System::Seachange => seachange::start(programs, place, nodes, NODES).await,
-            System::Etcd => etcd::start(programs, place, nodes).await,
+        let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| match self {
+            System::Seachange | System::SeachangeTls => seachange::start(programs, place, nodes, NODES, tls).await,
+            System::Etcd | System::EtcdTls => etcd::start(programs, place, nodes, tls).await,
             System::NatsSync => nats::start(programs, place, nodes, true).await,
             System::Nats => nats::start(programs, place, nodes, false).await,
         };
@@ -107,23 +123,27 @@ impl System {
 impl Cluster {
     /// So many nodes of Seachange on empty directories under `place`.
     pub async fn of_seachange(programs: &Programs, place: &Path, count: usize) -> anyhow::Result<Cluster> {
-        let start =
-            async |place: &Path, nodes: &mut Vec<Process>| seachange::start(programs, place, nodes, count).await;
+        let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| {
+            seachange::start(programs, place, nodes, count, tls).await
+        };
         Cluster::start(System::Seachange, place, start).await
     }
 
     async fn start(
         system: System,
         place: &Path,
-        start: impl AsyncFnOnce(&Path, &mut Vec<Process>) -> anyhow::Result<Address>,
+        start: impl AsyncFnOnce(&Path, &mut Vec<Process>, Option<&Tls>) -> anyhow::Result<Address>,
     ) -> anyhow::Result<Cluster> {
         let directory = tempfile::Builder::new().prefix(system.name()).tempdir_in(place)?;
         let mut nodes = Vec::new();
-        let address = start(directory.path(), &mut nodes).await;
+        let is_secured = matches!(system, System::SeachangeTls | System::EtcdTls);
+        let tls = is_secured.then(|| Tls::make(directory.path())).transpose()?;
+        let address = start(directory.path(), &mut nodes, tls.as_ref()).await;
         let address = address.with_context(|| log_ends(&nodes))?;
         Ok(Cluster {
             nodes,
             address,
+            tls,
             directory,
         })
     }
@@ -160,19 +180,25 @@ impl Cluster {
         let mut connections = Vec::new();
         for _ in 0..count {
             connections.push(match &self.address {
-                Address::Seachange(all) => Connection::Seachange(seachange::connect(all)?),
-                Address::Etcd(all) => Connection::Etcd(etcd::connect(all, leader_alone).await?),
+                Address::Seachange(all) => Connection::Seachange(seachange::connect_in(self.environment()?, all)?),
+                Address::Etcd(all) => Connection::Etcd(etcd::connect(all, self.tls.as_ref(), leader_alone).await?),
                 Address::Nats(all) => Connection::Nats(nats::connect(all, leader_alone).await?),
             });
         }
         Ok(connections)
     }
 
+    fn environment(&self) -> anyhow::Result<environment::Environment> {
+        self.tls
+            .as_ref()
+            .map_or_else(|| Ok(environment::real::environment()), Tls::environment)
+    }
+
     /// The node that leads.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         match &self.address {
-            Address::Seachange(all) => seachange::leader(all).await,
-            Address::Etcd(all) => etcd::leader(all).await,
+            Address::Seachange(all) => seachange::leader(self.environment()?, all).await,
+            Address::Etcd(all) => etcd::leader(all, self.tls.as_ref()).await,
             Address::Nats(all) => nats::leader(all).await,
         }
     }

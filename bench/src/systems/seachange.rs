@@ -6,8 +6,9 @@ use anyhow::{Context, bail};
 use bytes::{BufMut, Bytes, BytesMut};
 use client::wire::Consistency;
 use client::{Admin, Client, Command, Options};
+use environment::Environment;
 
-use super::{Address, Programs, command};
+use super::{Address, Programs, Tls, command};
 use crate::load::KEY_BYTES;
 use crate::processes::{Process, free_ports, until};
 
@@ -28,6 +29,7 @@ pub(super) async fn start(
     place: &Path,
     nodes: &mut Vec<Process>,
     count: usize,
+    tls: Option<&Tls>,
 ) -> anyhow::Result<Address> {
     let ports = free_ports(2 * count)?;
     let address = |port: u16| format!("127.0.0.1:{port}");
@@ -43,6 +45,10 @@ pub(super) async fn start(
         serve.arg("--data").arg(place.join(number.to_string()));
         if number > 0 {
             serve.args(["--join", &address(ports[count])]);
+        }
+        if let Some(tls) = tls {
+            serve.arg("--ca").arg(tls.file("ca.crt"));
+            serve.arg("--certificate").arg(tls.file("node.crt"));
         }
         nodes.push(Process::start(serve, &place.join(format!("{number}.log")))?);
         let admin = Admin::new(environment::real::environment(), Options::new([address(ports[number])]))?;
@@ -65,7 +71,29 @@ pub(super) async fn start(
     })
     .await?;
     install(programs, &programs.application, &all[0])?;
+    if tls.is_some() {
+        require_credentials(programs, place, &all[0])?;
+    }
     Ok(Address::Seachange(all))
+}
+
+fn require_credentials(programs: &Programs, place: &Path, address: &str) -> anyhow::Result<()> {
+    for step in [
+        "access begin --data 0 --write admin.token",
+        "role give client client --token-file admin.token",
+        "access require --token-file admin.token",
+    ] {
+        let mut run = command(programs, &programs.seachange.canonicalize()?);
+        let ran = run
+            .current_dir(place)
+            .args(step.split(' '))
+            .args(["--at", address])
+            .output()?;
+        if !ran.status.success() {
+            bail!("seachange {step}: {}", String::from_utf8_lossy(&ran.stderr));
+        }
+    }
+    Ok(())
 }
 
 /// Installs a package through that node.
@@ -81,15 +109,19 @@ pub fn install(programs: &Programs, package: &Path, address: &str) -> anyhow::Re
 
 /// A connection that knows all nodes.
 pub fn connect(addresses: &[String]) -> anyhow::Result<Connection> {
+    connect_in(environment::real::environment(), addresses)
+}
+
+pub(super) fn connect_in(environment: Environment, addresses: &[String]) -> anyhow::Result<Connection> {
     let options = Options::new(addresses.to_vec()).deadline(Duration::from_secs(10));
     Ok(Connection {
-        client: Client::connect(environment::real::environment(), options)?,
+        client: Client::connect(environment, options)?,
         application: APPLICATION.into(),
     })
 }
 
-pub async fn leader(addresses: &[String]) -> anyhow::Result<usize> {
-    let admin = Admin::new(environment::real::environment(), Options::new(addresses.to_vec()))?;
+pub async fn leader(environment: Environment, addresses: &[String]) -> anyhow::Result<usize> {
+    let admin = Admin::new(environment, Options::new(addresses.to_vec()))?;
     for (number, address) in addresses.iter().enumerate() {
         let status = admin.at(address.clone())?.status().await?;
         if status.leader == Some(status.node) {
