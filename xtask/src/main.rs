@@ -1,4 +1,4 @@
-//! The project's own chores: `cargo xtask ci | arrows | tidy | guests | counts | alerts | dependencies | clients | mutants | releases | peers | growth`.
+//! The project's own chores: `cargo xtask ci | arrows | tidy | guests | counts | alerts | dependencies | clients | fuzz | mutants | releases | peers | growth`.
 //!
 //! `ci` is all of CI and runs locally. It never looks at anything outside the repository, and needs nothing but the Rust
 //! toolchain (the guests are built and compared only where a WASM target can be had, instructions counted only where
@@ -10,6 +10,7 @@ mod ci;
 mod clients;
 mod counts;
 mod dependencies;
+mod fuzz;
 mod guests;
 mod mutants;
 mod peers;
@@ -33,6 +34,7 @@ usage: cargo xtask CHORE
   clients   a client that openapi-python-client makes of the API's description, against target/debug/seachange
   dependencies  licences, sources and known faults of what the project depends on, by cargo-deny
   alerts    whether Prometheus' alert rules fire when they should, by promtool
+  fuzz      runs the fuzz targets (or those that are named) for so many seconds each, by cargo-fuzz
   mutants   whether the simulator finds the deliberate bugs of crates/sim/mutants (or those that are named)
   releases  the binary of the first release, for tests in which two releases run side by side
   peers     commands a second, latencies and what they cost, beside etcd and NATS JetStream (flags: those of bench/)
@@ -64,6 +66,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "clients" => clients::run(&root),
         "alerts" => alerts::run(&root),
         "dependencies" => dependencies::run(&root),
+        "fuzz" => fuzz::run(&root, rest),
         "mutants" => mutants::run(&root, rest),
         "releases" => releases::run(&root),
         "peers" => peers::run(&root, rest),

@@ -72,13 +72,13 @@ fn prepare(root: &Path, chore: &str) -> anyhow::Result<Command> {
     Ok(bench)
 }
 
-fn cargo(root: &Path) -> Command {
+pub fn cargo(root: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root);
     command
 }
 
-fn done(command: &mut Command, what: &str) -> anyhow::Result<()> {
+pub fn done(command: &mut Command, what: &str) -> anyhow::Result<()> {
     let status = command.status().with_context(|| what.to_owned())?;
     if !status.success() {
         bail!("{what}: {:?} ended with {status}", command.get_program());

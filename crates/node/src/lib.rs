@@ -10,6 +10,8 @@ mod checkpoint;
 mod clocks;
 mod condition;
 mod copies;
+#[doc(hidden)]
+pub mod decoders;
 mod distances;
 mod driver;
 mod duties;

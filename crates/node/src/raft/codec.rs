@@ -240,3 +240,12 @@ pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Err
     reader.end()?;
     Ok(TransferLeaderRequest::new(from, to, last))
 }
+
+/// Reads the bytes as each of Raft's messages; see [`crate::decoders`].
+pub fn decode_as_each(bytes: &Bytes) {
+    let _ = decode_append(bytes);
+    let _ = decode_append_answer(bytes);
+    let _ = decode_vote(bytes);
+    let _ = decode_vote_answer(bytes);
+    let _ = decode_transfer(bytes);
+}

@@ -1,0 +1,43 @@
+//! Every decoder of what peers send, for the fuzz target. No node calls this.
+
+use bytes::Bytes;
+use futures::FutureExt;
+use machine::codec::Codec;
+use machine::{CalledRequest, Decision, Entry, Outlook, PlanMembers, Reply, RequestView, RequestsBy, TimedReply};
+
+use crate::calls::{Passed, Proposed};
+use crate::peer::frames::{self, Hello, Welcome};
+
+/// Reads the bytes as a frame, and as the body of each kind of frame.
+///
+/// # Panics
+/// What was read is not written with the same meaning.
+pub fn peer_frames(bytes: &[u8]) {
+    let (length, checksum) = (bytes.len() as u32 + 4, crc32c::crc32c(bytes));
+    let sealed = [&length.to_le_bytes(), &checksum.to_le_bytes(), bytes].concat();
+    for mut frame in [bytes, &sealed] {
+        let _ = frames::read(&mut frame).now_or_never();
+    }
+    crate::raft::decode_as_each(&Bytes::copy_from_slice(bytes));
+    let _ = RequestView::all(bytes);
+    round_trip::<Hello>(bytes);
+    round_trip::<Welcome>(bytes);
+    round_trip::<Entry>(bytes);
+    round_trip::<CalledRequest>(bytes);
+    round_trip::<RequestsBy>(bytes);
+    round_trip::<Option<PlanMembers>>(bytes);
+    round_trip::<Outlook>(bytes);
+    round_trip::<Proposed>(bytes);
+    round_trip::<Passed<Reply>>(bytes);
+    round_trip::<Passed<TimedReply>>(bytes);
+    round_trip::<Passed<Decision>>(bytes);
+    round_trip::<crate::calls::Offer>(bytes);
+    round_trip::<crate::repair::Front>(bytes);
+    round_trip::<store::snapshot::Header>(bytes);
+}
+
+fn round_trip<T: Codec>(bytes: &[u8]) {
+    if let Ok(written) = T::from_bytes(bytes).map(|value| value.to_bytes()) {
+        assert_eq!(T::from_bytes(&written).map(|value| value.to_bytes()), Ok(written));
+    }
+}

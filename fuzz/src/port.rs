@@ -1,0 +1,120 @@
+//! The port for clients: the real edge on connections in memory, in front of the cluster of its tests.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use client::wire::frames::{self, FromServer};
+use edge::{Edge, EdgeOptions};
+use environment::{BoxFuture, Environment, Listener, Network, Stream, timeout};
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc;
+
+use crate::fake::Fake;
+
+/// How long an answer is waited for: what follows a stream never ends.
+const ANSWER_TIME_MAX: Duration = Duration::from_millis(5);
+
+static RUNTIME: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_current_thread().enable_all().build().expect("a runtime"));
+
+/// Has no network: requests name addresses, and nobody is to be called there.
+pub static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
+    let _within = RUNTIME.enter();
+    Environment {
+        network: Arc::new(NoNetwork),
+        ..environment::real::environment()
+    }
+});
+
+/// The runtime catches a panic of a task.
+static PANICKED: AtomicBool = AtomicBool::new(false);
+
+/// A request without its version and length: method and target, lines of headers, an empty line, the body.
+pub fn http(bytes: &[u8]) {
+    let end = bytes.windows(2).position(|pair| pair == b"\n\n");
+    let (head, body) = end.map_or((bytes, &[][..]), |end| (&bytes[..end], &bytes[end + 2..]));
+    let (line, headers) = head.split_at(head.iter().position(|byte| *byte == b'\n').unwrap_or(head.len()));
+    let own = format!(
+        " HTTP/1.1\nhost: localhost\nconnection: close\ncontent-length: {}",
+        body.len()
+    );
+    say(&[line, own.as_bytes(), headers, b"\n\n", body].concat(), false);
+}
+
+/// Frames of the client protocol, as a node and as a client read them.
+pub fn client_frames(bytes: &[u8]) {
+    say(&[frames::MAGIC, bytes].concat(), true);
+    let mut buffer = bytes.into();
+    while let Ok(Some(frame)) = frames::decode(&mut buffer) {
+        let _ = FromServer::decode(&frame);
+    }
+}
+
+fn say(bytes: &[u8], then_hang_up: bool) {
+    static PORT: LazyLock<Mutex<Port>> = LazyLock::new(|| Mutex::new(Port::open()));
+    let port = PORT.lock();
+    std::mem::swap(&mut *port.cluster.state.lock(), &mut *Fake::leading().state.lock());
+    let (mut ours, theirs) = tokio::io::duplex(1 << 20);
+    port.connections.send(theirs).expect("the edge listens");
+    let exchange = async {
+        ours.write_all(bytes).await?;
+        if then_hang_up {
+            ours.shutdown().await?;
+        }
+        ours.read_to_end(&mut Vec::new()).await
+    };
+    let _ = RUNTIME.block_on(async { timeout(&ENVIRONMENT, ANSWER_TIME_MAX, exchange).await });
+    assert!(!PANICKED.swap(false, Ordering::Relaxed), "a task has panicked");
+}
+
+struct Port {
+    cluster: Arc<Fake>,
+    connections: mpsc::UnboundedSender<DuplexStream>,
+}
+
+impl Port {
+    fn open() -> Port {
+        let before = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            PANICKED.store(true, Ordering::Relaxed);
+            before(panic);
+        }));
+        let _within = RUNTIME.enter();
+        let (connections, coming) = mpsc::unbounded_channel();
+        let (cluster, listener) = (Fake::leading(), Box::new(InMemory(coming.into())));
+        Edge::serve(ENVIRONMENT.clone(), listener, cluster.clone(), EdgeOptions::default());
+        Port { cluster, connections }
+    }
+}
+
+struct InMemory(tokio::sync::Mutex<mpsc::UnboundedReceiver<DuplexStream>>);
+
+impl Listener for InMemory {
+    fn local_addr(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, 0).into()
+    }
+
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+        Box::pin(async {
+            let stream = self.0.lock().await.recv().await.ok_or(io::ErrorKind::NotConnected)?;
+            Ok((Box::new(stream) as Box<dyn Stream>, self.local_addr()))
+        })
+    }
+}
+
+struct NoNetwork;
+
+impl Network for NoNetwork {
+    fn bind<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
+        Box::pin(async { Err(io::ErrorKind::NetworkDown.into()) })
+    }
+
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async { Err(io::ErrorKind::NetworkDown.into()) })
+    }
+}

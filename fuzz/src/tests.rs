@@ -1,0 +1,37 @@
+//! The kept inputs, without a fuzzer.
+
+use std::io::Read;
+
+fn run_kept(name: &str, target: fn(&[u8])) {
+    let packed = std::fs::File::open(format!("{}/inputs/{name}.tar.zst", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let mut archive = tar::Archive::new(ruzstd::decoding::StreamingDecoder::new(packed).unwrap());
+    let mut count = 0;
+    for input in archive.entries().unwrap() {
+        let (mut input, mut bytes) = (input.unwrap(), Vec::new());
+        input.read_to_end(&mut bytes).unwrap();
+        let ran = std::panic::catch_unwind(|| target(&bytes));
+        assert!(ran.is_ok(), "{name} fails on {}", input.path().unwrap().display());
+        count += 1;
+    }
+    assert!(count > 1, "{name} has no inputs");
+}
+
+macro_rules! kept {
+    ($($target:ident),*) => {$(
+        #[test]
+        fn $target() {
+            run_kept(stringify!($target), crate::$target);
+        }
+    )*};
+}
+
+kept!(
+    backups,
+    certificates,
+    client_frames,
+    http,
+    manifests,
+    modules,
+    peer_frames,
+    recordings
+);
