@@ -25,6 +25,8 @@ const KILLED_IN_FLIGHT: usize = 64;
 /// How long is measured around the leader's death, and when it dies.
 const KILLED_LENGTH: Duration = Duration::from_secs(8);
 const KILLED_AFTER: Duration = Duration::from_secs(2);
+/// Consumers that fetch what was written.
+const CONSUMERS: usize = 8;
 /// How long a cluster is left alone before its memory is looked at.
 const IDLE: Duration = Duration::from_secs(2);
 
@@ -69,13 +71,16 @@ struct Arguments {
     /// Bytes of a value, its key among them
     #[arg(long, value_delimiter = ',', default_value = "256,4096")]
     bytes: Vec<usize>,
+    /// Values of a batch
+    #[arg(long, default_value_t = 100)]
+    batch: usize,
     /// Connections over which they are spread
     #[arg(long, default_value_t = 4)]
     connections: usize,
-    /// Systems, of seachange, seachange-tls, etcd, etcd-tls, nats-sync and nats; all without it
+    /// Systems, of seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync and nats; all without it
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
-    /// Works, of idle, write, batch, read and kill; all without it
+    /// Works, of idle, write, batch, read, fetch and kill; all without it
     #[arg(long, value_delimiter = ',')]
     works: Vec<String>,
     /// Processors for the servers, as taskset takes them; all without it
@@ -220,7 +225,20 @@ async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> 
         report.add(row(work, bytes, in_flight, name), sample);
     }
     drop(connections);
-    if arguments.does("kill") {
+    if arguments.does("fetch") && system == System::SeachangeKafka {
+        let (ours, bare) = systems::kafka_port::fetch(cluster.kafka_addresses(), CONSUMERS).await?;
+        for (name, per_second) in [(name, ours), ("loopback alone", bare)] {
+            report.add(
+                row("fetch, MB", 0, CONSUMERS, name),
+                Sample {
+                    per_second,
+                    ..Sample::default()
+                },
+            );
+        }
+    }
+    // How Kafka's clients get over that is theirs to show: `cargo xtask kafka`.
+    if arguments.does("kill") && system != System::SeachangeKafka {
         killed(arguments, system, &mut cluster, report).await?;
     }
     Ok(())
@@ -229,10 +247,10 @@ async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> 
 fn loads(arguments: &Arguments, system: System) -> Vec<Load> {
     let mut loads = Vec::new();
     // Before the large values: what those leave behind would be measured with it.
-    if arguments.does("batch") && system == System::Seachange {
+    if arguments.does("batch") && matches!(system, System::Seachange | System::SeachangeKafka) {
         let work = Work::Write {
             bytes: arguments.bytes[0],
-            batch: 100,
+            batch: arguments.batch,
         };
         loads.push(Load {
             work,

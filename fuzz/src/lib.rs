@@ -6,9 +6,11 @@
 #[expect(dead_code, reason = "the edge's tests use all of it")]
 mod fake;
 mod files;
+mod kafka_wire;
 mod port;
 
 pub use files::{backups, certificates, manifests, modules, recordings};
+pub use kafka_wire::kafka;
 pub use node::decoders::peer_frames;
 pub use port::{client_frames, http};
 

@@ -30,6 +30,7 @@ kept!(
     certificates,
     client_frames,
     http,
+    kafka,
     manifests,
     modules,
     peer_frames,

@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 
-use crate::{alerts, arrows, clients, counts, dependencies, guests, mutants, releases, repository, tidy};
+use crate::{alerts, arrows, clients, counts, dependencies, guests, kafka, mutants, releases, repository, tidy};
 
 /// One step: its name, and what it does.
 type Step = (&'static str, fn(&Path) -> anyhow::Result<()>);
 
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 14] = [
     ("formatting", |root| cargo(root, &["fmt", "--all", "--check"])),
     ("arrows", |root| repository::report("arrows", &arrows::check(root)?)),
     ("tidy", |root| repository::report("tidy", &tidy::check(root)?)),
@@ -34,6 +34,7 @@ const STEPS: [Step; 13] = [
         cargo(root, &["test", "--workspace", "--no-run", "--quiet"])
     }),
     ("clients", clients::run),
+    ("kafka", |root| kafka::run(root, &[])),
     ("releases", releases::run),
     ("cargo test --workspace", test),
 ];

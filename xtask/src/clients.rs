@@ -13,7 +13,7 @@ const WANTED: &str = "testing/clients/requirements.txt";
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let place = root.join(PLACE);
     let python = place.join("python");
-    if let Err(why) = bring(root, &place, &python) {
+    if let Err(why) = bring(&root.join(WANTED), &place, &python) {
         println!("clients: skipped: openapi-python-client cannot be had ({why:#})");
         return Ok(());
     }
@@ -33,10 +33,11 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn bring(root: &Path, place: &Path, python: &Path) -> anyhow::Result<()> {
+/// Installs the packages that a file names into `python`, unless that was done.
+pub fn bring(wanted: &Path, place: &Path, python: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(place)?;
-    let (wanted, brought) = (root.join(WANTED), place.join("requirements.txt"));
-    if std::fs::read(&wanted)? == std::fs::read(&brought).unwrap_or_default() {
+    let brought = place.join("requirements.txt");
+    if std::fs::read(wanted)? == std::fs::read(&brought).unwrap_or_default() {
         return Ok(());
     }
     let status = Command::new("python3")
@@ -44,10 +45,10 @@ fn bring(root: &Path, place: &Path, python: &Path) -> anyhow::Result<()> {
         .args(["--root-user-action", "ignore", "--target"])
         .arg(python)
         .arg("--requirement")
-        .arg(&wanted)
+        .arg(wanted)
         .status()
         .context("there is no python3")?;
     ensure!(status.success(), "python3 -m pip ended with {status}");
-    std::fs::copy(&wanted, &brought)?;
+    std::fs::copy(wanted, &brought)?;
     Ok(())
 }

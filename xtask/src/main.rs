@@ -1,4 +1,4 @@
-//! The project's own chores: `cargo xtask ci | arrows | tidy | guests | counts | alerts | dependencies | clients | fuzz | mutants | releases | peers | growth`.
+//! The project's own chores: `cargo xtask ci | arrows | tidy | guests | counts | alerts | dependencies | clients | kafka | fuzz | mutants | releases | peers | growth`.
 //!
 //! `ci` is all of CI and runs locally. It never looks at anything outside the repository, and needs nothing but the Rust
 //! toolchain (the guests are built and compared only where a WASM target can be had, instructions counted only where
@@ -12,6 +12,7 @@ mod counts;
 mod dependencies;
 mod fuzz;
 mod guests;
+mod kafka;
 mod mutants;
 mod peers;
 mod releases;
@@ -34,6 +35,7 @@ usage: cargo xtask CHORE
   clients   a client that openapi-python-client makes of the API's description, against target/debug/seachange
   dependencies  licences, sources and known faults of what the project depends on, by cargo-deny
   alerts    whether Prometheus' alert rules fire when they should, by promtool
+  kafka     Kafka's own clients against target/debug/seachange, or the binary that SEACHANGE names
   fuzz      runs the fuzz targets (or those that are named) for so many seconds each, by cargo-fuzz
   mutants   whether the simulator finds the deliberate bugs of crates/sim/mutants (or those that are named)
   releases  the binary of the first release, for tests in which two releases run side by side
@@ -66,6 +68,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "clients" => clients::run(&root),
         "alerts" => alerts::run(&root),
         "dependencies" => dependencies::run(&root),
+        "kafka" => kafka::run(&root, rest),
         "fuzz" => fuzz::run(&root, rest),
         "mutants" => mutants::run(&root, rest),
         "releases" => releases::run(&root),

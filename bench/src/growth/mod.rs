@@ -5,7 +5,7 @@ mod applications;
 mod documents;
 mod fill;
 mod log;
-mod loopback;
+pub mod loopback;
 mod queue;
 mod restart;
 mod streams;

@@ -1,6 +1,7 @@
 //! The systems that are measured: each three servers on loopback, and connections by its own client.
 
 mod etcd;
+pub mod kafka_port;
 mod nats;
 pub mod seachange;
 mod tls;
@@ -32,6 +33,8 @@ pub enum System {
     Seachange,
     /// With mutual TLS, and rights that are checked.
     SeachangeTls,
+    /// A plain topic, through Kafka's protocol.
+    SeachangeKafka,
     Etcd,
     /// With mutual TLS.
     EtcdTls,
@@ -42,9 +45,10 @@ pub enum System {
 }
 
 /// Every system, Seachange first.
-pub const ALL: [System; 6] = [
+pub const ALL: [System; 7] = [
     System::Seachange,
     System::SeachangeTls,
+    System::SeachangeKafka,
     System::Etcd,
     System::EtcdTls,
     System::NatsSync,
@@ -57,6 +61,7 @@ const NODES: usize = 3;
 /// A cluster that runs. It ends with this value.
 pub struct Cluster {
     pub nodes: Vec<Process>,
+    system: System,
     address: Address,
     tls: Option<Tls>,
     // Declared last, so that the servers are gone when it goes.
@@ -65,8 +70,8 @@ pub struct Cluster {
 
 /// How it is reached.
 enum Address {
-    /// HTTP addresses of the nodes.
-    Seachange(Vec<String>),
+    /// HTTP addresses of the nodes, and those for Kafka's clients.
+    Seachange(Vec<String>, Vec<String>),
     /// URLs of the nodes.
     Etcd(Vec<String>),
     /// URLs of the servers.
@@ -77,6 +82,7 @@ enum Address {
 #[derive(Clone)]
 pub enum Connection {
     Seachange(seachange::Connection),
+    Kafka(kafka_port::Connection),
     Etcd(etcd_client::KvClient),
     Nats(async_nats::jetstream::Context),
 }
@@ -86,6 +92,7 @@ impl System {
         match self {
             System::Seachange => "seachange",
             System::SeachangeTls => "seachange-tls",
+            System::SeachangeKafka => "seachange-kafka",
             System::Etcd => "etcd",
             System::EtcdTls => "etcd-tls",
             System::NatsSync => "nats-sync",
@@ -98,6 +105,7 @@ impl System {
         match self {
             System::Seachange | System::SeachangeTls => "fdatasync on a majority, applied by a WASM application",
             System::Etcd | System::EtcdTls => "fdatasync on a majority, applied",
+            System::SeachangeKafka => "fdatasync on a majority, appended to a topic",
             System::NatsSync => "fsync on a majority (sync_interval: always)",
             System::Nats => "in the page cache of a majority: synced every two minutes only",
         }
@@ -105,13 +113,15 @@ impl System {
 
     /// Whether its values can be read back by key, as new as the last acknowledged write.
     pub fn reads(self) -> bool {
-        !matches!(self, System::NatsSync | System::Nats)
+        !matches!(self, System::SeachangeKafka | System::NatsSync | System::Nats)
     }
 
     /// Starts three servers on empty directories under `place`.
     pub async fn start(self, programs: &Programs, place: &Path) -> anyhow::Result<Cluster> {
         let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| match self {
-            System::Seachange | System::SeachangeTls => seachange::start(programs, place, nodes, NODES, tls).await,
+            System::Seachange | System::SeachangeTls | System::SeachangeKafka => {
+                seachange::start(programs, place, nodes, NODES, tls).await
+            }
             System::Etcd | System::EtcdTls => etcd::start(programs, place, nodes, tls).await,
             System::NatsSync => nats::start(programs, place, nodes, true).await,
             System::Nats => nats::start(programs, place, nodes, false).await,
@@ -142,6 +152,7 @@ impl Cluster {
         let address = address.with_context(|| log_ends(&nodes))?;
         Ok(Cluster {
             nodes,
+            system,
             address,
             tls,
             directory,
@@ -151,7 +162,15 @@ impl Cluster {
     /// Addresses or URLs of the nodes.
     pub fn addresses(&self) -> &[String] {
         match &self.address {
-            Address::Seachange(all) | Address::Etcd(all) | Address::Nats(all) => all,
+            Address::Seachange(all, _) | Address::Etcd(all) | Address::Nats(all) => all,
+        }
+    }
+
+    /// Where the nodes speak Kafka's protocol.
+    pub fn kafka_addresses(&self) -> &[String] {
+        match &self.address {
+            Address::Seachange(_, ports) => ports,
+            Address::Etcd(_) | Address::Nats(_) => &[],
         }
     }
 
@@ -180,7 +199,10 @@ impl Cluster {
         let mut connections = Vec::new();
         for _ in 0..count {
             connections.push(match &self.address {
-                Address::Seachange(all) => Connection::Seachange(seachange::connect_in(self.environment()?, all)?),
+                Address::Seachange(_, ports) if self.system == System::SeachangeKafka => {
+                    Connection::Kafka(kafka_port::Connection::to(&ports[self.leader().await?]).await?)
+                }
+                Address::Seachange(all, _) => Connection::Seachange(seachange::connect_in(self.environment()?, all)?),
                 Address::Etcd(all) => Connection::Etcd(etcd::connect(all, self.tls.as_ref(), leader_alone).await?),
                 Address::Nats(all) => Connection::Nats(nats::connect(all, leader_alone).await?),
             });
@@ -197,7 +219,7 @@ impl Cluster {
     /// The node that leads.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         match &self.address {
-            Address::Seachange(all) => seachange::leader(self.environment()?, all).await,
+            Address::Seachange(all, _) => seachange::leader(self.environment()?, all).await,
             Address::Etcd(all) => etcd::leader(all, self.tls.as_ref()).await,
             Address::Nats(all) => nats::leader(all).await,
         }
@@ -215,6 +237,7 @@ impl Connection {
                 Box::pin(client.put(key, value.to_vec(), None)).await?;
                 Ok(())
             }
+            Connection::Kafka(connection) => Box::pin(connection.write(&[key.to_owned()], value)).await,
             Connection::Nats(context) => Box::pin(nats::write(context, key, &value)).await,
         }
     }
@@ -223,6 +246,7 @@ impl Connection {
     pub async fn write_all(&self, keys: &[String], value: Bytes) -> anyhow::Result<()> {
         match self {
             Connection::Seachange(connection) => Box::pin(connection.write_all(keys, &value)).await,
+            Connection::Kafka(connection) => Box::pin(connection.write(keys, value)).await,
             Connection::Etcd(_) | Connection::Nats(_) => anyhow::bail!("only Seachange is measured in batches"),
         }
     }
@@ -235,7 +259,7 @@ impl Connection {
                 Box::pin(client.get(key, None)).await?;
                 Ok(())
             }
-            Connection::Nats(_) => anyhow::bail!("a stream is not read by key"),
+            Connection::Kafka(_) | Connection::Nats(_) => anyhow::bail!("a stream is not read by key"),
         }
     }
 }

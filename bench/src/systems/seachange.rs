@@ -31,7 +31,7 @@ pub(super) async fn start(
     count: usize,
     tls: Option<&Tls>,
 ) -> anyhow::Result<Address> {
-    let ports = free_ports(2 * count)?;
+    let ports = free_ports(3 * count)?;
     let address = |port: u16| format!("127.0.0.1:{port}");
     for number in 0..count {
         let mut serve = command(programs, &programs.seachange);
@@ -42,6 +42,7 @@ pub(super) async fn start(
             "--peer",
             &address(ports[number + count]),
         ]);
+        serve.args(["--kafka", &address(ports[number + 2 * count])]);
         serve.arg("--data").arg(place.join(number.to_string()));
         if number > 0 {
             serve.args(["--join", &address(ports[count])]);
@@ -74,7 +75,10 @@ pub(super) async fn start(
     if tls.is_some() {
         require_credentials(programs, place, &all[0])?;
     }
-    Ok(Address::Seachange(all))
+    Ok(Address::Seachange(
+        all,
+        ports[2 * count..].iter().copied().map(address).collect(),
+    ))
 }
 
 fn require_credentials(programs: &Programs, place: &Path, address: &str) -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
 mod access;
 mod migration;
+mod topic;
 
 use bytes::Bytes;
 use environment::Environment;

@@ -13,6 +13,7 @@ mod make;
 mod network;
 mod proof;
 mod rewound;
+pub mod scram;
 mod token;
 mod unsecured;
 

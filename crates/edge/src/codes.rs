@@ -108,7 +108,7 @@ pub(crate) fn of_read(error: &ReadError) -> Refusal {
             Code::UnknownQuery,
             format!("{error}: `GET /v1/apps/{application}` lists its queries"),
         ),
-        ReadError::UnknownStream(_) => Refusal::new(
+        ReadError::UnknownStream(_) | ReadError::Partition(_) => Refusal::new(
             Code::UnknownStream,
             format!("{error}: a stream is named APPLICATION.NAME, and `GET /v1/apps` lists them"),
         ),

@@ -17,9 +17,10 @@ use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use machine::Cluster;
+use machine::{Cluster, Topics};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::broker::{self, Broker};
 use crate::codes::Refusal;
 use crate::edge::EdgeOptions;
 use crate::entrance::{Doorkeeper, Shown};
@@ -110,6 +111,19 @@ impl Serving {
         }
     }
 
+    /// What serves Kafka's clients behind the same door.
+    pub fn broker(&self, cluster: Arc<dyn Cluster>, topics: Arc<dyn Topics>, address: String) -> Arc<Broker> {
+        let (limits, stopping) = (self.options.limits.clone(), self.stopping.clone());
+        Broker::start(
+            self.environment.clone(),
+            (cluster, topics),
+            self.doorkeeper.clone(),
+            address,
+            limits,
+            stopping,
+        )
+    }
+
     /// A connection came while all places were taken.
     pub fn note_late(&self) {
         self.observer.measures.late.increment();
@@ -133,8 +147,14 @@ impl Serving {
     }
 }
 
-/// Serves a connection until either side ends it.
-pub(crate) async fn serve(serving: &Arc<Serving>, stream: Box<dyn Stream>, peer: SocketAddr, place: Arc<Place>) {
+/// Serves a connection until either side ends it: by Kafka's protocol, where it has come to a `broker`.
+pub(crate) async fn serve(
+    serving: &Arc<Serving>,
+    stream: Box<dyn Stream>,
+    peer: SocketAddr,
+    place: Arc<Place>,
+    broker: Option<Arc<Broker>>,
+) {
     let closing = serving.closing.said().fuse();
     let has_to_go = async {
         place.has_to_go().await;
@@ -149,7 +169,15 @@ pub(crate) async fn serve(serving: &Arc<Serving>, stream: Box<dyn Stream>, peer:
         serving.environment.clone(),
         serving.options.limits.stall_time_max,
     ));
-    let served = speak(serving, stream, peer, &place).fuse();
+    let served = async {
+        let Some(broker) = broker else {
+            return speak(serving, stream, peer, &place).await;
+        };
+        if let Err(reason) = Box::pin(speak_kafka(serving, &broker, stream, peer, &place)).await {
+            broker.tell_closed(peer, &reason);
+        }
+    }
+    .fuse();
     futures::pin_mut!(closing, has_to_go, served);
     futures::select_biased! {
         () = served => {}
@@ -159,13 +187,7 @@ pub(crate) async fn serve(serving: &Arc<Serving>, stream: Box<dyn Stream>, peer:
 }
 
 async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, peer: SocketAddr, place: &Arc<Place>) {
-    let mut shown = Shown {
-        peer,
-        is_secure: false,
-        certificate: None,
-        proof: None,
-        held: Arc::default(),
-    };
+    let mut shown = Shown::of(peer);
     let mut first = first_bytes(serving, stream.as_mut(), place).await;
     if let Some(Ok(Ok((Protocol::Secure, read)))) = &first
         && let Some(keeper) = &serving.options.entrance.keeper
@@ -218,6 +240,37 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, peer: Socket
     if let Err(reason) = ended {
         tracing::debug!(%peer, reason, "connection ended early");
     }
+}
+
+async fn speak_kafka(
+    serving: &Serving,
+    broker: &Arc<Broker>,
+    mut stream: Box<dyn Stream>,
+    peer: SocketAddr,
+    place: &Place,
+) -> Result<(), String> {
+    let first = timeout(
+        &serving.environment,
+        serving.options.limits.head_time_max,
+        stream.read_u8(),
+    );
+    let Some(Ok(Ok(first))) = serving.stopping.unless_said(first).await else {
+        return Ok(());
+    };
+    if !place.is_own() {
+        serving.admit(place).await.map_err(|refusal| refusal.0.detail)?;
+    }
+    let (mut shown, stream) = (Shown::of(peer), Rewound::new([first], stream));
+    // No request is so long that its length begins as TLS does.
+    let stream = match (first, &serving.options.entrance.keeper) {
+        (credentials::TLS_FIRST_BYTE, Some(keeper)) => {
+            let secured = secure(serving, keeper, stream, &mut shown).await;
+            secured.inspect_err(|reason| serving.doorkeeper.refused_handshake(peer, reason))?
+        }
+        (credentials::TLS_FIRST_BYTE, None) => return Err("it speaks TLS, and the node has no certificate".to_owned()),
+        _ => Box::new(stream),
+    };
+    broker::serve(broker, stream, shown).await
 }
 
 /// Speaks TLS on a connection that begins with it.

@@ -5,8 +5,9 @@ use std::time::Duration;
 use environment::measure::Rarely;
 use environment::{Environment, Listener, timeout};
 use futures::FutureExt;
-use machine::{Catalog, Cluster, Contract, MeterNumber, Miscast, Version};
+use machine::{Catalog, Cluster, Contract, MeterNumber, Miscast, Topics, Version};
 
+use crate::broker::Broker;
 use crate::connection::{self, Serving};
 use crate::entrance::Entrance;
 use crate::limits::{self, Limits};
@@ -89,6 +90,16 @@ impl std::fmt::Debug for EdgeOptions {
     }
 }
 
+/// Where a node speaks Kafka's protocol.
+pub struct KafkaPort {
+    /// The socket.
+    pub listener: Box<dyn Listener>,
+    /// `HOST:PORT` as clients are told.
+    pub address: String,
+    /// What they read.
+    pub topics: Arc<dyn Topics>,
+}
+
 /// What the world sees of a node: HTTP and the client protocol, on one port.
 #[derive(Debug)]
 pub struct Edge;
@@ -99,7 +110,18 @@ impl Edge {
         environment: Environment,
         listener: Box<dyn Listener>,
         cluster: Arc<dyn Cluster>,
+        options: EdgeOptions,
+    ) -> EdgeHandle {
+        Edge::serve_with(environment, listener, cluster, options, None)
+    }
+
+    /// The same, with a port for Kafka's clients. Both ports share the limit of connections.
+    pub fn serve_with(
+        environment: Environment,
+        listener: Box<dyn Listener>,
+        cluster: Arc<dyn Cluster>,
         mut options: EdgeOptions,
+        kafka: Option<KafkaPort>,
     ) -> EdgeHandle {
         let files_max = environment.system.usage().map_or(0, |usage| usage.files_max);
         let shares = Shares::of(options.limits.connections_max, files_max);
@@ -115,21 +137,31 @@ impl Edge {
         };
         let serving = Arc::new(Serving::new(
             environment.clone(),
-            cluster,
+            cluster.clone(),
             (options, handle.address),
             handle.leaving.clone(),
             handle.stopping.clone(),
             handle.closing.clone(),
         ));
-        let accept = Accept {
+        let accept = |broker| Accept {
+            broker,
             environment: environment.clone(),
-            serving,
+            serving: serving.clone(),
             places: handle.places.clone(),
             connections_max,
             full: Rarely::every(limits::FULL_AGAIN),
             stopping: handle.stopping.clone(),
         };
-        environment.spawn("edge-accept", accept.run(listener));
+        environment.spawn("edge-accept", accept(None).run(listener));
+        if let Some(KafkaPort {
+            listener,
+            address,
+            topics,
+        }) = kafka
+        {
+            let broker = serving.broker(cluster, topics, address);
+            environment.spawn("kafka-accept", accept(Some(broker)).run(listener));
+        }
         handle
     }
 }
@@ -192,6 +224,7 @@ impl EdgeHandle {
 struct Accept {
     environment: Environment,
     serving: Arc<Serving>,
+    broker: Option<Arc<Broker>>,
     places: Arc<Places>,
     connections_max: u32,
     full: Rarely,
@@ -225,9 +258,9 @@ impl Accept {
                 if !place.is_own() {
                     self.say_full();
                 }
-                let serving = self.serving.clone();
+                let (serving, broker) = (self.serving.clone(), self.broker.clone());
                 self.environment.spawn("edge-connection", async move {
-                    connection::serve(&serving, stream, peer, place).await;
+                    connection::serve(&serving, stream, peer, place, broker).await;
                 });
             }
             Err(error) => {

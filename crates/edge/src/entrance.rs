@@ -3,6 +3,7 @@
 //! Whoever is turned away hears no more than that. Why, stands in the node's log and in the list of those who were refused.
 
 mod refused;
+mod sasl;
 mod shares;
 
 use std::net::{IpAddr, SocketAddr};
@@ -15,11 +16,12 @@ use environment::Environment;
 use environment::measure::Rarely;
 use machine::codec::Codec;
 use machine::{
-    ANONYMOUS, Asker, Caller, Catalog, Cluster, Digest, Feature, OWNER, Right, TimeMs, TokenId, Verdict, Wish,
+    ANONYMOUS, Asker, Caller, Catalog, Cluster, Digest, Feature, OWNER, Right, TimeMs, Token, TokenId, Verdict, Wish,
 };
 
 use crate::codes::Refusal;
 pub(crate) use refused::Refused;
+pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
 pub(crate) use shares::{Held, Shares};
 
 /// The first word of the header `Authorization` before a token.
@@ -57,6 +59,31 @@ pub(crate) struct Shown {
     pub proof: Option<Arc<Proof>>,
     /// Its place among those of its principal, once that is known.
     pub held: Arc<OnceLock<Option<Held>>>,
+}
+
+impl Shown {
+    /// Nothing but an address.
+    pub fn of(peer: SocketAddr) -> Shown {
+        Shown {
+            peer,
+            is_secure: false,
+            certificate: None,
+            proof: None,
+            held: Arc::default(),
+        }
+    }
+
+    /// Whoever is known on this connection by something else than its certificate.
+    fn guest(&self, caller: Option<Caller>, expires: Option<TimeMs>) -> Guest {
+        let from = self.peer.to_string();
+        Guest {
+            host: self.peer.ip().to_canonical(),
+            is_secure: self.is_secure,
+            asker: Asker { caller, from },
+            expires,
+            proof: None,
+        }
+    }
 }
 
 /// Somebody who has come in.
@@ -140,18 +167,11 @@ impl Doorkeeper {
             Some(trouble) if !is_owner(caller.as_ref()) => Err(trouble),
             _ => Ok((caller, expires)),
         });
-        let guest = |(caller, expires)| Guest {
-            host: shown.peer.ip().to_canonical(),
-            is_secure: shown.is_secure,
-            asker: Asker {
-                caller,
-                from: shown.peer.to_string(),
-            },
-            expires,
-            proof: shown.proof.clone().filter(|_| authorization.is_none()),
-        };
         match known {
-            Ok(known) => Ok(guest(known)),
+            Ok((caller, expires)) => Ok(Guest {
+                proof: shown.proof.clone().filter(|_| authorization.is_none()),
+                ..shown.guest(caller, expires)
+            }),
             // Proxies pass on what is for them, and nobody needs to say who it is yet.
             Err(cause) if !self.requires() && !authorization.is_some_and(is_for_clusters) => {
                 self.refused.credentials(shown.peer, &cause, false, now);
@@ -160,15 +180,19 @@ impl Doorkeeper {
                     None => self.know(&bare(shown), None),
                 }
             }
-            Err(cause) => {
-                self.refused.credentials(shown.peer, &cause, true, now);
-                if let Some(also) = self.told.happened(self.environment.clock.now()) {
-                    let peer = shown.peer;
-                    tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were refused");
-                }
-                Err(not_taken())
-            }
+            Err(cause) => Err(self.turn_away(shown, &cause)),
         }
+    }
+
+    /// Notes why credentials are not taken, and gives the refusal, which does not say it.
+    fn turn_away(&self, shown: &Shown, cause: &str) -> Refusal {
+        let peer = shown.peer;
+        self.refused
+            .credentials(peer, cause, true, TimeMs(self.environment.clock.wall_ms()));
+        if let Some(also) = self.told.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were refused");
+        }
+        not_taken()
     }
 
     fn by_authorization(
@@ -324,6 +348,12 @@ impl Doorkeeper {
         self.require_fresh(guest).is_ok() && access.allows(guest.asker.caller.as_ref(), wish)
     }
 
+    /// Whether somebody has no need to sign in any more.
+    pub fn lets_in(&self, guest: &Guest) -> bool {
+        guest.asker.caller.is_some()
+            || (!self.entrance.is_closed && self.cluster.catalog().allows(None, &Wish::to(Right::See)))
+    }
+
     /// Whether nobody may do anything without credentials.
     fn requires(&self) -> bool {
         self.entrance.is_closed || self.cluster.catalog().cluster.access.required
@@ -447,6 +477,10 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
             ),
         });
     };
+    holder_of(id, known, now)
+}
+
+fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
     if let Some(expires) = known.expires.filter(|expires| *expires <= now) {
         return Err(format!(
             "token {id} of {} has expired, at {} ms since the epoch",

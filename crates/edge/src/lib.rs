@@ -1,9 +1,10 @@
-//! What the world sees of a node: the HTTP API, the framed client protocol, and the router, on one port.
+//! What the world sees of a node: the HTTP API, the framed client protocol, and the router, on one port; Kafka's protocol on another.
 //!
 //! [`Edge::serve`] takes a listener and a [`machine::Cluster`]. It knows the deterministic half's words and the public
 //! API's types and turns the ones into the others. It never decides what a command means, never touches the log, the
 //! state or a disk, and does not know what stands behind the cluster it speaks to: a node, or a test.
 
+mod broker;
 mod codes;
 mod connection;
 mod edge;
@@ -20,7 +21,7 @@ mod stop;
 mod successor;
 mod timer;
 
-pub use edge::{CompiledPrograms, Drained, Edge, EdgeHandle, EdgeOptions, ModuleCheck, ProgramCheck};
+pub use edge::{CompiledPrograms, Drained, Edge, EdgeHandle, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck};
 pub use entrance::Entrance;
 pub use limits::Limits;
 pub use observe::{Endpoint, EntryTimes, EntryTimesOf, InvalidEndpoint, MorePage, ObserveOptions};

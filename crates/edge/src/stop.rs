@@ -1,9 +1,11 @@
 //! A word that is said once and heard by all.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use environment::channel::Notify;
+use futures::future::{Either, select};
 
 /// Says, or waits to hear, that it is time to stop. Cloning shares it.
 #[derive(Clone, Default)]
@@ -30,6 +32,14 @@ impl Stop {
     /// Whether both are the same word.
     pub fn is(&self, other: &Stop) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// What `work` comes to; none if it is said first.
+    pub async fn unless_said<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(self.said()), pin!(work)).await {
+            Either::Left(_) => None,
+            Either::Right((done, _)) => Some(done),
+        }
     }
 
     /// Ends when it has been said.

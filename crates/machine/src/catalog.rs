@@ -8,6 +8,7 @@ use crate::access::AUDIT_STREAM;
 use crate::change::application::contract::CommandContract;
 use crate::change::{decode_others, decode_upgrades, encode_others, encode_upgrades};
 use crate::codec::{Codec, Error, Reader};
+use crate::kafka::{Topic, replies_of};
 use crate::timers::failed_timers_of;
 use crate::{
     Access, Cause, Change, ChangeId, ClusterId, Code, CommandSchema, Contract, Conversions, DeclaredDifference, Digest,
@@ -65,6 +66,8 @@ pub struct Catalog {
     pub expiring: BTreeSet<TableId>,
     /// In which hour of log time each table was written last: so it changes seldom.
     pub written: BTreeMap<TableId, TimeMs>,
+    /// Plain topics, by name.
+    pub topics: BTreeMap<String, Topic>,
 }
 
 /// What the groups of a cluster have in common.
@@ -116,6 +119,7 @@ impl Codec for Catalog {
             moves: _,
             expiring: _,
             written: _,
+            topics: _,
             group: _,
         } = self;
         cluster.id.encode(out);
@@ -158,15 +162,7 @@ impl Codec for Catalog {
             skipped: or_nothing(reader)?,
             contracts: read_contracts(reader)?,
             pins: or_nothing(reader)?,
-            let_go: BTreeMap::new(),
-            kept_tables: BTreeMap::new(),
-            absent: BTreeMap::new(),
-            indexes: BTreeMap::new(),
-            feeds: BTreeMap::new(),
-            moves: BTreeMap::new(),
-            expiring: BTreeSet::new(),
-            written: BTreeMap::new(),
-            group: GroupId::FIRST,
+            ..Catalog::default()
         };
         let schemas: OfVersions<Vec<CommandSchema>> = or_nothing(reader)?;
         put_parts(&mut catalog.contracts, schemas, |contract, part| {
@@ -198,6 +194,7 @@ impl Codec for Catalog {
         let cluster = &mut catalog.cluster;
         (cluster.service, cluster.access) = (or_nothing(reader)?, or_nothing(reader)?);
         cluster.security = or_nothing(reader)?;
+        catalog.topics = or_nothing(reader)?;
         catalog.group = GroupId::behind(reader)?;
         Ok(catalog)
     }
@@ -235,10 +232,11 @@ impl Catalog {
             self.cluster.service != Service::default(),
             self.cluster.access != Access::default(),
             self.cluster.security != Security::default(),
+            !self.topics.is_empty(),
             self.group != GroupId::FIRST,
         ];
         let last = some.iter().rposition(|some| *some).map_or(0, |place| place + 1);
-        let parts: [Part<'_>; 27] = [
+        let parts: [Part<'_>; 28] = [
             &|out| self.guarded.encode(out),
             &|out| self.removed.encode(out),
             &|out| self.rehearsals.encode(out),
@@ -266,6 +264,7 @@ impl Catalog {
             &|out| self.cluster.service.encode(out),
             &|out| self.cluster.access.encode(out),
             &|out| self.cluster.security.encode(out),
+            &|out| self.topics.encode(out),
         ];
         parts.iter().take(last).for_each(|part| part(out));
         self.group.encode_behind(out);
@@ -515,6 +514,9 @@ impl Catalog {
         let application = stream.split('.').next().unwrap_or_default();
         if self.applications.contains_key(application) && stream == failed_timers_of(application) {
             return true;
+        }
+        if self.applications.contains_key(application) && stream == replies_of(application) {
+            return self.has(Feature::Topics);
         }
         let feeds = self.feeds.get(application).into_iter().flat_map(BTreeMap::values);
         if feeds

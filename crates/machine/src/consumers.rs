@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::kafka::is_partition;
 use crate::machine::{CONSUMER_PREFIX, SYSTEM_TABLE};
 use crate::{Offset, Row, StateError, StateRead, TimeMs, limits, record};
 
@@ -19,7 +20,8 @@ record!(Consumer { offset, committed });
 /// All consumers of a cluster, as of one index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Consumers {
-    by_stream: BTreeMap<String, BTreeMap<String, Consumer>>,
+    /// Shared, since each commit copies what was shown to the node before.
+    by_stream: BTreeMap<Arc<str>, Arc<BTreeMap<String, Consumer>>>,
 }
 
 impl Consumers {
@@ -34,26 +36,38 @@ impl Consumers {
         self.by_stream.iter().flat_map(|(stream, consumers)| {
             consumers
                 .iter()
-                .map(|(name, consumer)| (stream.as_str(), name.as_str(), *consumer))
+                .map(|(name, consumer)| (&**stream, name.as_str(), *consumer))
         })
     }
 
-    /// How many there are.
+    /// Those of one name, each with its stream: the offsets of a group of Kafka's clients.
+    pub fn named(&self, name: &str) -> impl Iterator<Item = (&str, Consumer)> {
+        self.by_stream
+            .iter()
+            .filter_map(move |(stream, consumers)| Some((&**stream, *consumers.get(name)?)))
+    }
+
+    /// How many there are, but for those of plain topics.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.by_stream.values().map(BTreeMap::len).sum()
+        self.by_stream.values().map(|consumers| consumers.len()).sum::<usize>() - self.count_of_partitions()
+    }
+
+    pub(crate) fn count_of_partitions(&self) -> usize {
+        let partitions = self.by_stream.iter().filter(|(stream, _)| is_partition(stream));
+        partitions.map(|(_, consumers)| consumers.len()).sum()
     }
 
     /// Puts a consumer where it stands now.
     pub fn insert(&mut self, stream: &str, name: &str, consumer: Consumer) {
-        let of_stream = self.by_stream.entry(stream.to_owned()).or_default();
-        of_stream.insert(name.to_owned(), consumer);
+        let of_stream = self.by_stream.entry(stream.into()).or_default();
+        Arc::make_mut(of_stream).insert(name.to_owned(), consumer);
     }
 
     /// Lets go of a consumer.
     pub fn remove(&mut self, stream: &str, name: &str) {
         if let Some(of_stream) = self.by_stream.get_mut(stream) {
-            of_stream.remove(name);
+            Arc::make_mut(of_stream).remove(name);
             if of_stream.is_empty() {
                 self.by_stream.remove(stream);
             }
@@ -97,14 +111,18 @@ impl KeptConsumers {
         let Commit {
             stream, name, offset, ..
         } = *commit;
-        if !crate::manifest::is_name(name) {
+        let known = self.shared.get(stream, name);
+        // A group of Kafka's clients makes its own, under names of its own.
+        if known.is_none() && is_partition(stream) {
+            return Err(unknown_consumer(stream, name));
+        }
+        if known.is_none() && !crate::manifest::is_name(name) {
             let reason = format!(
                 "{name:?} cannot name a consumer: use 1 to {} of a-z 0-9 - _, a letter first",
                 limits::NAME_BYTES_MAX
             );
             return Err(("consumer_invalid", reason));
         }
-        let known = self.shared.get(stream, name);
         // A commit that is sent twice is found done, whatever it expected before.
         if known.is_none_or(|known| known.offset != offset) {
             check_move(commit, known.map(|known| known.offset), start, end)?;
@@ -123,7 +141,7 @@ impl KeptConsumers {
         Ok(())
     }
 
-    /// Puts a consumer of another cluster where it stood there.
+    /// Puts a consumer anywhere: where it stood in another cluster, or where its group says.
     pub(crate) fn put(&mut self, stream: &str, name: &str, consumer: Consumer) {
         Arc::make_mut(&mut self.shared).insert(stream, name, consumer);
         self.dirty.insert((stream.to_owned(), name.to_owned()));
@@ -137,6 +155,16 @@ impl KeptConsumers {
         Arc::make_mut(&mut self.shared).remove(stream, name);
         self.dirty.insert((stream.to_owned(), name.to_owned()));
         Ok(())
+    }
+
+    /// Forgets all consumers of a stream.
+    pub(crate) fn remove_all(&mut self, stream: &str) {
+        let gone = Arc::make_mut(&mut self.shared)
+            .by_stream
+            .remove(stream)
+            .unwrap_or_default();
+        self.dirty
+            .extend(gone.keys().map(|name| (stream.to_owned(), name.clone())));
     }
 
     /// The rows that have changed since they were last taken, by key: none for a consumer that is gone.
@@ -215,7 +243,7 @@ fn check_move(commit: &Commit<'_>, known: Option<Offset>, start: Offset, end: Of
     }
 }
 
-/// Neither part can hold a slash, so no two consumers have one key.
+/// A stream's name holds no slash, so no two consumers have one key.
 fn key_of(stream: &str, name: &str) -> Vec<u8> {
     [CONSUMER_PREFIX, stream.as_bytes(), b"/", name.as_bytes()].concat()
 }

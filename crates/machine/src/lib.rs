@@ -20,6 +20,7 @@ mod feeds;
 mod ids;
 mod indexes;
 mod json;
+pub mod kafka;
 pub mod limits;
 mod machine;
 pub mod manifest;
@@ -48,7 +49,7 @@ mod mutations;
 
 pub use access::{
     ANONYMOUS, AUDIT_STREAM, Access, Asked, Asker, BUILT_IN, Caller, ChangeAccess, Grant, Holder, OWNER, Pattern,
-    Right, Token, TokenId, UnreadGrant, Verdict, Wish,
+    Right, ScramKeys, Token, TokenId, UnreadGrant, Verdict, Wish,
 };
 pub use catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed};
 pub use change::application::PurgeTable;
@@ -101,10 +102,10 @@ pub use moves::{Direction, FillTable, MoveAhead, MoveProgram, Moves, Moving, Sto
 pub use ports::{
     Applications, BatchPage, Call, CallError, CallOutcome, Carried, ChangePage, ChangesFrom, Cluster, Commands,
     Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Decision, Disks, End, Event, EventPage, EventView,
-    Lossy, MemberStatus, Misuse, Overview, Pair, Passing, Pending, Read, ReadAnswer, ReadError, ReadValue, Reads,
-    Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status,
-    StreamStatus, Streams, SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, TableChange, TimedReply, Trap,
-    Trial, WantedChanges,
+    Fetched, Lossy, MemberStatus, Misuse, Overview, Pair, Passing, Pending, Read, ReadAnswer, ReadError, ReadValue,
+    Reads, Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn,
+    Status, StreamStatus, Streams, SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, TableChange, TimedReply,
+    Topics, Trap, Trial, WantedChanges,
 };
 pub use refound::{level_in, refound};
 pub use refusal::refused;

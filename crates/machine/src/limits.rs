@@ -124,6 +124,28 @@ pub const SCAN_BYTES_MAX: usize = 4 << 20;
 pub const NODES_MAX: usize = 64;
 /// Named consumers of one cluster.
 pub const CONSUMERS_MAX: usize = 1000;
+/// Bytes of the name of a topic, as in Kafka; and of a consumer group.
+pub const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// Partitions of all plain topics.
+pub const PARTITIONS_MAX: u32 = 10_000;
+/// Batches of an idempotent producer whose retries are recognised, for each partition: as many as it may have in flight.
+pub const PRODUCER_BATCHES_KEPT: usize = 5;
+/// Log time after which a producer that writes nothing is forgotten.
+pub const PRODUCER_IDLE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+/// Consumer groups.
+pub const GROUPS_MAX: usize = 2000;
+/// Members of one group.
+pub const GROUP_MEMBERS_MAX: usize = 1000;
+/// Protocols that one member names.
+pub const GROUP_PROTOCOLS_MAX: usize = 16;
+/// Bytes of one group: subscriptions, assignments, and the metadata of its offsets. New members are taken up to half of it.
+pub const GROUP_BYTES_MAX: usize = 1 << 20;
+/// Offsets of all groups in partitions of plain topics.
+pub const GROUP_OFFSETS_MAX: usize = 50_000;
+/// Log time after which a group without members and commits is forgotten.
+pub const GROUP_IDLE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
+/// Bytes of replies that one entry writes to `APP.commands.out`. Of further ones only the length is told.
+pub const KAFKA_REPLIES_BYTES_MAX: usize = 64 << 20;
 /// Finished changes kept for the record.
 pub const CHANGES_KEPT_MAX: usize = 1000;
 /// Fuel of one apply, query or migrate: units of the meter, one an instruction.

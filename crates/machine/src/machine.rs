@@ -25,6 +25,8 @@ pub const SYSTEM_TABLE: TableId = TableId(0);
 pub(crate) const MODULE_TABLE: TableId = TableId(1);
 /// Holds what clients have at a cluster that hands over, until this one opens.
 pub(crate) const CARRIED_TABLE: TableId = TableId(4);
+/// Holds producers, groups and compacted partitions of Kafka's clients.
+pub(crate) const KAFKA_TABLE: TableId = TableId(5);
 /// Kept for each node's own rows, which the machine never sees.
 pub const NODE_TABLE: TableId = TableId(2);
 /// The first table of an application.
@@ -142,6 +144,7 @@ pub struct Machine {
     pub(crate) sessions: Sessions,
     pub(crate) consumers: KeptConsumers,
     pub(crate) usage: KeptUsage,
+    pub(crate) kafka: crate::kafka::State,
     starts: Arc<BTreeMap<String, Offset>>,
     starts_dirty: bool,
     comparison: Arc<Comparison>,
@@ -158,8 +161,8 @@ pub struct Machine {
     pub(crate) some_arrives: bool,
     /// When the next timer is due.
     pub(crate) timer_next: Option<TimeMs>,
-    /// What the last entry that runs timers has run.
-    pub(crate) timers_run: Vec<(Request, Outcome)>,
+    /// The commands that the last control entry has run: those of timers, or of Kafka's clients.
+    pub(crate) commands_run: Vec<(Request, Outcome)>,
     /// Until when tables count as written lately, and which of them the catalog has already with this hour.
     pub(crate) written_lately: (TimeMs, Vec<TableId>),
     /// Bytes to chain into the digest at the end of the entry; kept to spare the allocation.
@@ -178,6 +181,7 @@ impl Machine {
             sessions: Sessions::load(rows)?,
             consumers: KeptConsumers::load(rows)?,
             usage: KeptUsage::load(rows)?,
+            kafka: crate::kafka::State::load(rows)?,
             timer_next: next_due(rows)?,
             ..Machine::default()
         };

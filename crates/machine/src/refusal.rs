@@ -6,7 +6,7 @@ use crate::Decision;
 const OTHER: &str = "change_refused";
 
 /// All of them, in order.
-const NAMES: [&str; 71] = [
+const NAMES: [&str; 76] = [
     "access_invalid",
     "change_blocked",
     "change_running",
@@ -65,6 +65,10 @@ const NAMES: [&str; 71] = [
     "too_many_applications",
     "too_many_consumers",
     "too_many_nodes",
+    "topic_config_invalid",
+    "topic_exists",
+    "topic_invalid",
+    "topic_partitions_invalid",
     "transform_missing",
     "unknown_application",
     "unknown_change",
@@ -75,6 +79,7 @@ const NAMES: [&str; 71] = [
     "unknown_stream",
     "unknown_table",
     "unknown_token",
+    "unknown_topic",
     "version_needed",
     "version_not_newer",
     "version_reused",
@@ -109,6 +114,7 @@ mod tests {
             Decision::SessionOpened(SessionId(8)),
             Decision::Planned(ChangeId(9)),
             Decision::Registered(NodeId(2)),
+            Decision::Answered(vec![Ok(7), Err(crate::kafka::Code::INVALID_RECORD.because("no"))]),
             refused("unknown_change", "there is no change 5"),
         ];
         for decision in decisions {

@@ -27,6 +27,8 @@ pub enum Setting {
     PrincipalConnections,
     /// Bytes of requests that a principal may have waiting at one node; 0: any number.
     PrincipalBytes,
+    /// Partitions of a topic that is created when a client of Kafka's first asks for it; 0: none is.
+    TopicAutoPartitions,
 }
 numbered!(Setting {
     StreamRetainBytes = 1,
@@ -38,11 +40,12 @@ numbered!(Setting {
     PrincipalRequests = 7,
     PrincipalConnections = 8,
     PrincipalBytes = 9,
+    TopicAutoPartitions = 10,
 });
 
 impl Setting {
     /// All of them.
-    pub const ALL: [Setting; 9] = [
+    pub const ALL: [Setting; 10] = [
         Setting::StreamRetainBytes,
         Setting::StreamRetainHours,
         Setting::SnapshotLogBytes,
@@ -52,6 +55,7 @@ impl Setting {
         Setting::PrincipalRequests,
         Setting::PrincipalConnections,
         Setting::PrincipalBytes,
+        Setting::TopicAutoPartitions,
     ];
 
     /// As the flag of a node that has the same meaning.
@@ -67,6 +71,7 @@ impl Setting {
             Setting::PrincipalRequests => "principal-requests",
             Setting::PrincipalConnections => "principal-connections",
             Setting::PrincipalBytes => "principal-bytes",
+            Setting::TopicAutoPartitions => "topic-auto-partitions",
         }
     }
 
@@ -89,6 +94,7 @@ impl Setting {
             Setting::RemoveDeadSeconds => 0..=366 * 24 * 3600,
             Setting::PrincipalRequests | Setting::PrincipalConnections => 0..=1 << 30,
             Setting::PrincipalBytes => 0..=1 << 40,
+            Setting::TopicAutoPartitions => 0..=crate::limits::PARTITIONS_MAX.into(),
         }
     }
 }

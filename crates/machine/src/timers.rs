@@ -147,10 +147,10 @@ impl Machine {
         self.timer_next
     }
 
-    /// Commands that the last entry which runs timers has run, and how they ended: they stand in no entry.
+    /// Commands that the last control entry has run, for timers or for Kafka's clients, and how they ended.
     #[must_use]
-    pub fn timers_run(&self) -> &[(Request, Outcome)] {
-        &self.timers_run
+    pub fn commands_run(&self) -> &[(Request, Outcome)] {
+        &self.commands_run
     }
 
     /// The code of all that is due must be here before any of it is run.
@@ -168,14 +168,7 @@ impl Machine {
         for (place, timer) in due(&*world.txn, now)?.into_iter().enumerate() {
             self.run_timer((index, place), &timer, world)?;
         }
-        world.applications.end_entry();
-        world.converter.end_entry();
-        if self.rehearsing
-            && let Some(rehearser) = world.rehearser.as_deref_mut()
-        {
-            rehearser.end_entry();
-        }
-        self.position.digest.chain(&self.trail);
+        self.end_commands(world);
         self.timer_next = next_due(&*world.txn)?;
         Ok(Decision::Done { index })
     }
@@ -226,7 +219,7 @@ impl Machine {
         reply.compared(&self.catalog, &mut self.trail);
         let outcome = reply.outcome;
         self.tell_failed((application, read.command, key), &outcome, world);
-        self.timers_run.push((request.to_request(), outcome));
+        self.commands_run.push((request.to_request(), outcome));
         Ok(())
     }
 

@@ -296,6 +296,7 @@ impl Applier {
             digest: machine.digest(),
             catalog: machine.catalog().clone(),
             consumers: machine.consumers().clone(),
+            kafka: machine.kafka().clone(),
             comparison: machine.comparison().clone(),
             marked: machine.marked(),
             timer_next: machine.timer_next(),

@@ -69,6 +69,7 @@ impl From<Decision> for Proposed {
             Decision::SessionOpened(session) => Proposed::Done(Index(session.0)),
             Decision::Planned(change) => Proposed::Done(Index(change.0)),
             Decision::Registered(node) => Proposed::Registered(node),
+            Decision::Answered(_) => Proposed::Refused("it is no entry of a node's own".to_owned()),
             Decision::Refused { reason, .. } => Proposed::Refused(reason),
         }
     }

@@ -14,7 +14,7 @@ use machine::{
     CopyListing, Decision, Disks, Entry, EventPage, Feature, Index, Level, MemberStatus, NodeId, Offset, Outlook,
     Overview, PackedRequests, Passing, Pending, PlanMembers, RaiseWithout, Read, ReadAnswer, ReadError, Reads,
     RegisterNode, Reply, Request, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
-    SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, Term, TimeMs, TimedReply, UNNAMED, WantedChanges,
+    SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, Term, TimeMs, TimedReply, UNNAMED, WantedChanges, kafka,
     limits as log_limits, refused,
 };
 use store::log::Log;
@@ -538,7 +538,20 @@ impl Streams for Handle {
         // One that nothing was written to yet is a stream all the same.
         let named = catalog.streams().map(|name| (name.to_owned(), StreamStatus::default()));
         let mut streams: BTreeMap<String, StreamStatus> = named.collect();
-        streams.extend(self.streams.spans().into_iter().map(|(name, extent)| {
+        let compacted = self.published.kafka().1.extents;
+        for name in catalog.topics.values().flat_map(kafka::Topic::streams) {
+            let status = compacted.get(&name).map(|extent| StreamStatus {
+                start: extent.start,
+                end: extent.end,
+                bytes: extent.bytes,
+                segments: 0,
+            });
+            streams.insert(name, status.unwrap_or_default());
+        }
+        let mut spans = self.streams.spans();
+        // Those of deleted topics are empty.
+        spans.retain(|name, _| !kafka::is_partition(name) || streams.contains_key(name));
+        streams.extend(spans.into_iter().map(|(name, extent)| {
             let status = StreamStatus {
                 start: extent.start,
                 end: extent.end,

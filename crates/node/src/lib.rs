@@ -38,6 +38,7 @@ mod retained;
 mod room;
 mod snapshots;
 mod start;
+mod topics;
 mod troubles;
 mod upkeep;
 

@@ -36,6 +36,8 @@ pub struct Config {
     pub peer_address: String,
     /// `HOST:PORT` under which clients reach it.
     pub http_address: String,
+    /// `HOST:PORT` that Kafka's clients are told; empty: it does not serve them.
+    pub kafka_address: String,
     /// A member's peer address: a node without data joins its cluster, and one that has lost sight of the others looks for them
     /// there. None: a node without data founds a new cluster.
     pub join: Option<String>,
@@ -194,6 +196,12 @@ impl Node {
     /// The node as whoever serves the world sees it.
     #[must_use]
     pub fn cluster(&self) -> Arc<dyn Cluster> {
+        self.handle.clone()
+    }
+
+    /// What Kafka's clients see beside that.
+    #[must_use]
+    pub fn topics(&self) -> Arc<dyn machine::Topics> {
         self.handle.clone()
     }
 

@@ -22,6 +22,8 @@ pub struct Facts {
     pub catalog: Arc<Catalog>,
     /// Named consumers.
     pub consumers: Arc<Consumers>,
+    /// Groups and compacted partitions.
+    pub kafka: machine::kafka::State,
     /// What nodes say of their digests.
     pub comparison: Arc<Comparison>,
     /// This node's own digest before the last mark.
@@ -132,6 +134,12 @@ impl Published {
     /// Named consumers.
     pub fn consumers(&self) -> Arc<Consumers> {
         self.facts.read().consumers.clone()
+    }
+
+    /// Groups and compacted partitions, and the index as of which they are.
+    pub fn kafka(&self) -> (Index, machine::kafka::State) {
+        let facts = self.facts.read();
+        (facts.applied, facts.kafka.clone())
     }
 
     /// Ends all waits.

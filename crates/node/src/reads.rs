@@ -11,8 +11,8 @@ use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 use host::{Host, Registry};
 use machine::{
-    Applications, BatchPage, Carried, Catalog, ChangePage, Event, EventPage, Index, Miscast, Offset, Read, ReadAnswer,
-    ReadError, Stop, WantedChanges,
+    Applications, BatchPage, Carried, Catalog, ChangePage, Event, EventPage, Fetched, Index, Miscast, Offset, Read,
+    ReadAnswer, ReadError, Stop, WantedChanges, kafka,
 };
 use parking_lot::RwLock;
 use store::streams::StreamReader;
@@ -28,6 +28,7 @@ enum Job {
     Read(Read, Answer<ReadAnswer>),
     Events(Wanted, Answer<EventPage>),
     Batches(String, Range<Offset>, usize, Answer<BatchPage>),
+    Fetch(String, Offset, usize, Answer<Fetched>),
     Changes(WantedChanges, Answer<ChangePage>),
     Carried(Bytes, Answer<Carried>),
 }
@@ -118,6 +119,14 @@ impl Readers {
         self.ask(|answer| Job::Batches(stream, range, bytes_max, answer)).await
     }
 
+    /// Records of a stream as Kafka's clients get them.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
+        self.ask(|answer| Job::Fetch(stream, from, bytes_max, answer)).await
+    }
+
     /// Changes of a table whose feed is on.
     ///
     /// # Errors
@@ -161,6 +170,9 @@ impl Reader {
                 Job::Events(wanted, answer) => drop(answer.send(self.alone(|reader| reader.events(&wanted)))),
                 Job::Carried(behind, answer) => drop(answer.send(self.alone(|reader| reader.carried(&behind)))),
                 Job::Changes(wanted, answer) => drop(answer.send(self.alone(|reader| reader.changes(&wanted)))),
+                Job::Fetch(stream, from, bytes_max, answer) => {
+                    drop(answer.send(self.alone(|reader| reader.fetch(&stream, from, bytes_max))))
+                }
                 Job::Batches(stream, range, bytes_max, answer) => {
                     drop(answer.send(self.alone(|reader| reader.batches(&stream, range, bytes_max))));
                 }
@@ -208,6 +220,7 @@ impl Reader {
 
     fn events(&mut self, wanted: &Wanted) -> Result<EventPage, ReadError> {
         let stream = &wanted.stream;
+        require_events(stream)?;
         match self.of_stream(stream, self.streams.read(stream, wanted.from, wanted.bytes_max))? {
             Some(page) => match wanted.version {
                 Some(version) => self.brought_down(stream, page, version, wanted.bytes_max),
@@ -288,6 +301,7 @@ impl Reader {
     }
 
     fn batches(&self, stream: &str, range: Range<Offset>, bytes_max: usize) -> Result<BatchPage, ReadError> {
+        require_events(stream)?;
         let next = range.start;
         match self.of_stream(stream, self.streams.read_batches(stream, range, bytes_max))? {
             Some(page) => Ok(page),
@@ -298,6 +312,19 @@ impl Reader {
                 end: Offset(0),
             }),
         }
+    }
+
+    fn fetch(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
+        if self.streams.end(stream).is_none() {
+            let records = kafka::records(&self.held.read().state, stream, from, bytes_max);
+            return records
+                .map(Fetched::Records)
+                .map_err(|error| ReadError::Unavailable(error.to_string()));
+        }
+        let read = self.streams.read_whole(stream, from, bytes_max);
+        Ok(Fetched::Batches(
+            self.of_stream(stream, read.map(Some))?.unwrap_or_default(),
+        ))
     }
 
     /// What was read of a stream; none where it is named in a manifest and never was written to.
@@ -319,6 +346,14 @@ impl Reader {
                 Err(ReadError::Unavailable(error.to_string()))
             }
         }
+    }
+}
+
+/// What producers have packed cannot be read as events, and would be taken for damage.
+fn require_events(stream: &str) -> Result<(), ReadError> {
+    match kafka::is_partition(stream) {
+        true => Err(ReadError::Partition(stream.to_owned())),
+        false => Ok(()),
     }
 }
 

@@ -172,8 +172,13 @@ fn hands_of(
 }
 
 /// Where this node stands, and whether it was given the name that nodes have without: all others say by themselves that they were given.
-fn standing_of(config: &Config) -> (String, bool) {
-    (config.zone.clone(), config.named && config.name == machine::UNNAMED)
+fn standing_of(config: &Config) -> machine::MemberNotes {
+    machine::MemberNotes {
+        zone: config.zone.clone(),
+        named: config.named && config.name == machine::UNNAMED,
+        kafka: config.kafka_address.clone(),
+        ..Default::default()
+    }
 }
 
 /// How this node announces itself.
@@ -397,6 +402,7 @@ fn facts_of(machine: &Machine) -> Facts {
         digest: machine.digest(),
         catalog: machine.catalog().clone(),
         consumers: machine.consumers().clone(),
+        kafka: machine.kafka().clone(),
         comparison: machine.comparison().clone(),
         marked: machine.marked(),
         timer_next: machine.timer_next(),

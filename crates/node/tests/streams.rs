@@ -92,6 +92,7 @@ impl World {
             data: self.directory.path().join(name),
             peer_address: peer.clone(),
             http_address: "127.0.0.1:1".to_owned(),
+            kafka_address: String::new(),
             join: join.map(str::to_owned),
             zone: String::new(),
             named: false,

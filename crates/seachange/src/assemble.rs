@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use credentials::{Jwts, Keeper, Plaintext, SecureNetwork};
-use edge::{Edge, EdgeHandle, EdgeOptions, Entrance, ProgramCheck};
+use edge::{Edge, EdgeHandle, EdgeOptions, Entrance, KafkaPort, ProgramCheck};
 use environment::{Environment, Security};
 use host::{NativeApplication, Registry, transform};
 use machine::{LEVEL_MAX, Level, TRANSFORM};
@@ -64,6 +64,7 @@ pub struct Assembled {
     node: Node,
     edge: EdgeHandle,
     peer: SocketAddr,
+    kafka: Option<SocketAddr>,
 }
 
 impl Assembled {
@@ -77,6 +78,12 @@ impl Assembled {
     #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.peer
+    }
+
+    /// Where it serves Kafka's protocol, if it does.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.kafka
     }
 
     /// The node.
@@ -157,34 +164,22 @@ pub async fn assemble(
     let (environment, keeper) = secured(config, environment)?;
     let http = listen(&environment, "http", &config.http).await?;
     let peer = listen(&environment, "peer", &config.peer).await?;
-    let peer_address = peer.local_addr();
+    let kafka = match &config.kafka {
+        Some(address) => Some(listen(&environment, "kafka", address).await?),
+        None => None,
+    };
+    let (peer_address, kafka_address) = (peer.local_addr(), kafka.as_ref().map(|kafka| kafka.local_addr()));
     let told = |told: &Option<Address>, real: SocketAddr| told.as_ref().map_or(real.to_string(), ToString::to_string);
     let registry = Registry::new(binary.native);
-    let node_config = node::Config {
-        name: config.name.clone(),
-        data: config.data.clone(),
-        peer_address: told(&config.advertise_peer, peer_address),
-        http_address: told(&config.advertise_http, http.local_addr()),
-        join: config.join.as_ref().map(ToString::to_string),
-        zone: config.zone.clone(),
-        named: config.named,
-        learner: config.learner,
-        registry: registry.clone(),
-        level_max: binary.level_max,
-        log: LogOptions {
-            segment_bytes: u32::try_from(config.limits.log_segment_bytes).unwrap_or(u32::MAX),
-            ..LogOptions::default()
-        },
-        state: StateOptions {
-            cache_bytes: usize::try_from(config.limits.cache_bytes).unwrap_or(usize::MAX),
-        },
-        streams: StreamOptions::default(),
-        upkeep: config.limits.upkeep(),
-        retention: node::Retention {
-            bytes: config.limits.stream_retain_bytes,
-            age: config.limits.stream_retain,
-        },
-    };
+    let kafka_told = kafka_address
+        .map(|real| told(&config.advertise_kafka, real))
+        .unwrap_or_default();
+    let addresses = [
+        told(&config.advertise_peer, peer_address),
+        told(&config.advertise_http, http.local_addr()),
+        kafka_told.clone(),
+    ];
+    let node_config = node_config(config, addresses, &registry, binary.level_max);
     let node = Node::start(
         node_config,
         environment.clone(),
@@ -211,12 +206,52 @@ pub async fn assemble(
         observe: watched::options(config, &environment, &node, keeper),
         ..EdgeOptions::default()
     };
-    let edge = Edge::serve(environment, http, node.cluster(), options);
+    let kafka = kafka.map(|listener| KafkaPort {
+        listener,
+        address: kafka_told,
+        topics: node.topics(),
+    });
+    let edge = Edge::serve_with(environment, http, node.cluster(), options, kafka);
     Ok(Assembled {
         node,
         edge,
         peer: peer_address,
+        kafka: kafka_address,
     })
+}
+
+fn node_config(
+    config: &Config,
+    [peer_address, http_address, kafka_address]: [String; 3],
+    registry: &Registry,
+    level_max: Level,
+) -> node::Config {
+    node::Config {
+        name: config.name.clone(),
+        data: config.data.clone(),
+        peer_address,
+        http_address,
+        kafka_address,
+        join: config.join.as_ref().map(ToString::to_string),
+        zone: config.zone.clone(),
+        named: config.named,
+        learner: config.learner,
+        registry: registry.clone(),
+        level_max,
+        log: LogOptions {
+            segment_bytes: u32::try_from(config.limits.log_segment_bytes).unwrap_or(u32::MAX),
+            ..LogOptions::default()
+        },
+        state: StateOptions {
+            cache_bytes: usize::try_from(config.limits.cache_bytes).unwrap_or(usize::MAX),
+        },
+        streams: StreamOptions::default(),
+        upkeep: config.limits.upkeep(),
+        retention: node::Retention {
+            bytes: config.limits.stream_retain_bytes,
+            age: config.limits.stream_retain,
+        },
+    }
 }
 
 /// The environment in which the node says who it is to others, if it has a certificate, and what it speaks TLS with.

@@ -34,6 +34,7 @@ pub mod stream;
 pub mod tail;
 pub mod tls;
 pub mod token;
+pub mod topic;
 pub mod verify;
 pub mod watch;
 
@@ -126,6 +127,9 @@ pub enum Command {
     /// Show and trim streams
     #[command(subcommand, after_help = "Example:\n  seachange stream list")]
     Stream(stream::Command),
+    /// Create, list, change and delete topics for Kafka's clients
+    #[command(subcommand, after_help = "Example:\n  seachange topic list")]
+    Topic(topic::Command),
     /// Show and move the named consumers of streams
     #[command(subcommand, after_help = "Example:\n  seachange consumer list")]
     Consumer(consumer::Command),
@@ -229,6 +233,7 @@ impl Arguments {
             Command::Tls(command) => command.run(environment).await,
             Command::Access(command) => command.run(environment).await,
             Command::Role(command) => command.run(environment).await,
+            Command::Topic(command) => command.run(environment).await,
             Command::Token(command) => command.run(environment).await,
             Command::Audit(arguments) => arguments.run(environment).await,
             Command::Gateway(arguments) => arguments.run(&self.credentials, environment).await,

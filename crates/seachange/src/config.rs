@@ -38,6 +38,10 @@ pub struct Config {
     pub http: Address,
     /// Where the peer protocol is served; port 0 picks a free one.
     pub peer: Address,
+    /// Where Kafka's protocol is served; none: it is not.
+    pub kafka: Option<Address>,
+    /// What Kafka's clients are told as that address; none: the address it listens at.
+    pub advertise_kafka: Option<Address>,
     /// The peer address of a member of the cluster to join; none: go on with the cluster in `data`, or found one.
     pub join: Option<Address>,
     /// Where the node stands: members of one zone may fail together. Empty: nobody has said.
@@ -173,6 +177,9 @@ pub struct Flags {
     /// Where to serve the peers; port 0 picks a free one [default: 127.0.0.1:7071]
     #[arg(long, env = "SEACHANGE_PEER", value_name = "HOST:PORT")]
     pub peer: Option<String>,
+    /// Where to serve Kafka's protocol, as in 127.0.0.1:9092; port 0 picks a free one [default: nowhere]
+    #[arg(long, env = "SEACHANGE_KAFKA", value_name = "HOST:PORT")]
+    pub kafka: Option<String>,
     /// Peer address of a member of the cluster to join
     #[arg(long, env = "SEACHANGE_JOIN", value_name = "HOST:PORT")]
     pub join: Option<String>,
@@ -206,6 +213,9 @@ pub struct Flags {
     /// Address of the peer protocol that others are told [default: where it listens]
     #[arg(long, env = "SEACHANGE_ADVERTISE_PEER", value_name = "HOST:PORT")]
     pub advertise_peer: Option<String>,
+    /// Address that Kafka's clients are told [default: where it listens]
+    #[arg(long, env = "SEACHANGE_ADVERTISE_KAFKA", value_name = "HOST:PORT")]
+    pub advertise_kafka: Option<String>,
     /// Host names that proxies on this machine pass on, and whose pages may ask the node, with commas between them
     #[arg(long, env = "SEACHANGE_ALLOWED_HOSTS", value_name = "HOSTS")]
     pub allowed_hosts: Option<String>,
@@ -266,6 +276,8 @@ impl Config {
                 .map_or_else(|| "./seachange-data".into(), |data| home::expanded(data.clone())),
             http: address("http", said(&flags.http, &file.http))?.unwrap_or(Address::loopback(7070)),
             peer: address("peer", said(&flags.peer, &file.peer))?.unwrap_or(Address::loopback(7071)),
+            kafka: address("kafka", said(&flags.kafka, &file.kafka))?,
+            advertise_kafka: address("advertise-kafka", said(&flags.advertise_kafka, &file.advertise_kafka))?,
             join: address("join", said(&flags.join, &file.join))?,
             zone: said(&flags.zone, &file.zone).unwrap_or_default().to_owned(),
             learner: flags.learner.or(file.learner).unwrap_or(false),
@@ -297,7 +309,8 @@ impl Config {
     /// Whether nobody comes in without TLS and credentials: it listens beyond this machine, and nobody has said that all may.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        let is_on_loopback = self.http.is_loopback() && self.peer.is_loopback();
+        let is_on_loopback =
+            self.http.is_loopback() && self.peer.is_loopback() && self.kafka.iter().all(Address::is_loopback);
         !self.insecure_network && !is_on_loopback
     }
 
@@ -309,7 +322,11 @@ impl Config {
             ("http", &self.http, &self.advertise_http),
             ("peer", &self.peer, &self.advertise_peer),
         ];
-        for (flag, address, advertised) in listening {
+        let kafka = self
+            .kafka
+            .iter()
+            .map(|address| ("kafka", address, &self.advertise_kafka));
+        for (flag, address, advertised) in listening.into_iter().chain(kafka) {
             if !address.is_loopback() && !self.insecure_network && self.tls.certificate.is_none() {
                 let address = address.clone();
                 return Err(Error::BeyondLoopback { flag, address });

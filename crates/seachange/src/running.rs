@@ -70,6 +70,10 @@ impl Running {
         // Where a free port was picked, the next life must be found at the same one.
         config.http = at_port(config.http, addresses.0);
         config.peer = at_port(config.peer, addresses.1);
+        config.kafka = config
+            .kafka
+            .zip(life.kafka_address())
+            .map(|(asked, real)| at_port(asked, real));
         Ok(Running {
             config,
             environment,
@@ -91,6 +95,12 @@ impl Running {
     #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.addresses.1
+    }
+
+    /// Where it serves Kafka's protocol, if it does.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.life.as_ref()?.kafka_address()
     }
 
     /// Serves until the node cannot go on, starting it again where that mends it; then says why. A node that was stopped

@@ -1,3 +1,4 @@
+use bytes::Bytes;
 use machine::{Event, EventView, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId, TimeMs};
 
 use crate::state::State;
@@ -8,6 +9,8 @@ use crate::streams::{self, Streams};
 pub struct EntryTxn<'a> {
     state: &'a mut State,
     gathered: Vec<Gathered>,
+    /// Producers' batches, each with its stream and first offset.
+    batches: Vec<(String, Offset, Bytes)>,
 }
 
 /// Events of one stream that wait.
@@ -36,6 +39,7 @@ impl<'a> EntryTxn<'a> {
         EntryTxn {
             state,
             gathered: Vec::new(),
+            batches: Vec::new(),
         }
     }
 
@@ -46,6 +50,9 @@ impl<'a> EntryTxn<'a> {
     pub fn append_events(self, time: TimeMs, streams: &mut Streams) -> Result<(), streams::Error> {
         for gathered in self.gathered {
             streams.append_views(&gathered.stream, time, gathered.views())?;
+        }
+        for (stream, base, batch) in self.batches {
+            streams.append_batch(&stream, base, batch.into())?;
         }
         Ok(())
     }
@@ -122,6 +129,10 @@ impl StateTxn for EntryTxn<'_> {
         row: Option<(Row, RowHash)>,
     ) -> Result<Option<RowHash>, StateError> {
         self.state.replace(table, key, row)
+    }
+
+    fn emit_batch(&mut self, stream: &str, base: Offset, batch: Bytes) {
+        self.batches.push((stream.to_owned(), base, batch));
     }
 
     fn emit(&mut self, stream: &str, event: EventView<'_>) {

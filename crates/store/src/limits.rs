@@ -83,3 +83,5 @@ pub const FJALL_MEMTABLE_BYTES: u64 = 8 << 20;
 /// Files of newest rows, not compacted yet, past which a checkpoint makes no further one by itself: each is looked through
 /// for every row that is read.
 pub const FJALL_FILES_MAX: usize = 12;
+/// Streams that hold their last file open. Further ones open it for each write, so that partitions cannot use up the files of the process.
+pub const STREAMS_OPEN_MAX: usize = 256;

@@ -9,13 +9,14 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// Our crates, each with those of ours that it may use.
-const OURS: [(&str, &[&str]); 13] = [
+const OURS: [(&str, &[&str]); 14] = [
     ("machine", &[]),
     ("environment", &[]),
     ("store", &["machine", "environment"]),
     ("host", &["machine", "sdk", "environment"]),
     ("node", &["machine", "store", "host", "client", "environment"]),
-    ("edge", &["machine", "client", "credentials", "environment"]),
+    ("edge", &["machine", "client", "credentials", "kafka", "environment"]),
+    ("kafka", &["machine"]),
     ("credentials", &["environment"]),
     ("client", &["environment"]),
     ("sdk", &[]),

@@ -113,9 +113,12 @@ impl Frames {
         match self.cluster.propose(body).await {
             Ok(Decision::SessionOpened(session)) => Ok(FromServer::SessionOpened(session.0)),
             Ok(Decision::Refused { code, reason }) => Err(codes::of_refused(code, &reason)),
-            Ok(decision @ (Decision::Done { .. } | Decision::Planned(_) | Decision::Registered(_))) => {
-                Err(codes::unexpected(&decision))
-            }
+            Ok(
+                decision @ (Decision::Done { .. }
+                | Decision::Planned(_)
+                | Decision::Registered(_)
+                | Decision::Answered(_)),
+            ) => Err(codes::unexpected(&decision)),
             // A session that was opened and never heard of is forgotten by itself: opening another harms nobody.
             Err(error) => Err(Box::pin(self.redirect(error, true, 0)).await),
         }

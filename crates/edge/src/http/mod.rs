@@ -61,6 +61,7 @@ mod takes;
 mod timers;
 mod tls;
 mod tokens;
+mod topics;
 mod usage;
 mod watch;
 mod while_allowed;

@@ -160,7 +160,10 @@ async fn propose_pieces(
         match api.router.propose(work, &body).await? {
             Decision::Done { index } => last = index,
             Decision::Refused { code, reason } => return Ok(Err(codes::of_refused(code, &reason))),
-            decision @ (Decision::SessionOpened(_) | Decision::Planned(_) | Decision::Registered(_)) => {
+            decision @ (Decision::SessionOpened(_)
+            | Decision::Planned(_)
+            | Decision::Registered(_)
+            | Decision::Answered(_)) => {
                 return Ok(Err(codes::unexpected(&decision)));
             }
         }

@@ -7,7 +7,7 @@ use axum::http::{Method, Uri};
 use axum::middleware::from_fn_with_state;
 use axum::routing::{delete, get, patch, post, put};
 use client::wire::{Code, Consistency, Problem};
-use machine::Right::{Administer, Change, Operate, Query, Read, See, Send};
+use machine::Right::{Administer, Change, Create, Manage, Operate, Query, Read, See, Send};
 use utoipa::OpenApi;
 
 use super::collections::APPLICATION as DOCUMENTS;
@@ -16,7 +16,7 @@ use super::{
     Api, access, apps, batch, blobs, changes, collections, commands, consumers, conversion, copies, docs, documents,
     dry_run, entries, errors, guard, handover, indexes, level, members, migrations, modules, observe, openapi, queries,
     removal, roles, served, sessions, settings, sign_in, snapshots, status, streams, table_feed, tables, takeovers,
-    timers, tls, tokens, usage, watch,
+    timers, tls, tokens, topics, usage, watch,
 };
 use crate::codes::Refusal;
 
@@ -143,6 +143,10 @@ routes! {
     get "/v1/tokens" => tokens::list, To(Administer);
     post "/v1/tokens" => tokens::make, To(Administer);
     delete "/v1/tokens/{token}" => tokens::revoke, To(Administer);
+    get "/v1/topics" => topics::list, To(See);
+    post "/v1/topics/{topic}" => topics::create, With(Create, "{topic}");
+    patch "/v1/topics/{topic}" => topics::alter, With(Manage, "{topic}");
+    delete "/v1/topics/{topic}" => topics::delete, With(Manage, "{topic}");
     get "/v1/traces" => observe::traces, To(See);
     post "/v1/verify" => snapshots::verify, To(Operate);
     get "/v1/watch" => watch::watch, To(See);

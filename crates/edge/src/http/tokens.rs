@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{AccessChanged, Code, TokenList, TokenMade, TokenRecord, TokenRequest};
-use credentials::TokenText;
-use machine::{Body, ChangeAccess, Digest, TimeMs, TokenId};
+use credentials::{TokenText, scram};
+use machine::{Body, ChangeAccess, Digest, ScramKeys, TimeMs, TokenId};
 
 use super::access::{ChangeProblems, change};
 use super::body::{self, Media};
@@ -53,7 +53,12 @@ pub(super) async fn make(State(api): State<Arc<Api>>, request: Request) -> Resul
     let asked: TokenRequest = parse(&request.body, "{\"principal\", \"roles\", \"expires_at_ms\"}")?;
     let token = TokenText::make(api.cluster.status().cluster.0, &*api.environment.chance);
     let hash = Digest(token.hash());
+    let keys = scram::Keys::of(&asked.principal, &token.reveal());
     let add = ChangeAccess::AddToken {
+        scram: ScramKeys {
+            stored: Digest(keys.stored),
+            server: Digest(keys.server),
+        },
         principal: asked.principal,
         hash,
         expires: asked.expires_at_ms.map(TimeMs),

@@ -146,9 +146,11 @@ impl Told {
     pub(crate) fn ended(self, decision: &Decision) -> Told {
         let outcome = match decision {
             Decision::Refused { code, .. } => format!("refused\",\"code\":\"{code}"),
-            Decision::Done { .. } | Decision::SessionOpened(_) | Decision::Planned(_) | Decision::Registered(_) => {
-                "done".to_owned()
-            }
+            Decision::Done { .. }
+            | Decision::SessionOpened(_)
+            | Decision::Planned(_)
+            | Decision::Registered(_)
+            | Decision::Answered(_) => "done".to_owned(),
         };
         Told(format!("{},\"outcome\":\"{outcome}\"", self.0))
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ANONYMOUS, Access, Asker, Grant, Holder, OWNER, Right, Token, TokenId, Wish, grant};
+use super::{ANONYMOUS, Access, Asker, Grant, Holder, OWNER, Right, ScramKeys, Token, TokenId, Wish, grant};
 use crate::codec::Codec;
 use crate::manifest::is_name;
 use crate::refusal::refused;
@@ -47,6 +47,8 @@ pub enum ChangeAccess {
         expires: Option<TimeMs>,
         /// Roles for the principal, beside those that it has.
         roles: BTreeSet<String>,
+        /// See [`Token::scram`].
+        scram: ScramKeys,
     },
     /// A token is not taken any more.
     RevokeToken {
@@ -60,16 +62,32 @@ pub enum ChangeAccess {
     },
     /// The owner of a voter's data says that nobody has an administrator's credentials any more.
     Recover,
+    /// Somebody gets one grant, in [a role of its own](Holder::own_role).
+    Allow {
+        /// Who.
+        to: Holder,
+        /// What.
+        grant: Grant,
+    },
+    /// That is taken back.
+    Disallow {
+        /// Who.
+        to: Holder,
+        /// What.
+        grant: Grant,
+    },
 }
 crate::variants!(ChangeAccess {
     1 SetRole { role, grants },
     2 RemoveRole { role },
     3 Give { to, role },
     4 Take { from, role },
-    5 AddToken { principal, hash, expires, roles },
+    5 AddToken { principal, hash, expires, roles, scram },
     6 RevokeToken { token },
     7 Require { credentials },
     8 Recover {},
+    9 Allow { to, grant },
+    10 Disallow { to, grant },
 });
 
 /// Why not: a code, and for people.
@@ -145,16 +163,9 @@ impl Access {
                 self.require_own(&role)?;
                 self.roles.insert(role, grants);
             }
-            ChangeAccess::RemoveRole { role } => {
-                self.require_own(&role)?;
-                if self.roles.remove(&role).is_none() {
-                    return Err(unknown_role(&role));
-                }
-                self.given
-                    .values_mut()
-                    .for_each(|roles| roles.retain(|given| *given != role));
-                self.given.retain(|_, roles| !roles.is_empty());
-            }
+            ChangeAccess::RemoveRole { role } => self.remove_role(&role)?,
+            ChangeAccess::Allow { to, grant } => self.allow(to, grant)?,
+            ChangeAccess::Disallow { to, grant } => self.disallow(&to, &grant)?,
             ChangeAccess::Give { to, role } => self.give(to, role)?,
             ChangeAccess::Take { from, role } => {
                 let roles = self.given.entry(from.clone()).or_default();
@@ -169,6 +180,7 @@ impl Access {
                 hash,
                 expires,
                 roles,
+                scram,
             } => {
                 if principal == ANONYMOUS {
                     let why = format!(
@@ -187,6 +199,7 @@ impl Access {
                     hash,
                     expires,
                     made,
+                    scram,
                 };
                 self.tokens.insert(TokenId::of(&hash), token);
             }
@@ -206,6 +219,35 @@ impl Access {
             ChangeAccess::Recover => {}
         }
         Ok(())
+    }
+
+    fn remove_role(&mut self, role: &str) -> Result<(), No> {
+        self.require_own(role)?;
+        if self.roles.remove(role).is_none() {
+            return Err(unknown_role(role));
+        }
+        self.given
+            .values_mut()
+            .for_each(|roles| roles.retain(|given| *given != role));
+        self.given.retain(|_, roles| !roles.is_empty());
+        Ok(())
+    }
+
+    fn allow(&mut self, to: Holder, grant: Grant) -> Result<(), No> {
+        let role = to.own_role();
+        self.roles.entry(role.clone()).or_default().insert(grant);
+        self.give(to, role)
+    }
+
+    fn disallow(&mut self, to: &Holder, grant: &Grant) -> Result<(), No> {
+        let role = to.own_role();
+        let grants = self.roles.entry(role.clone()).or_default();
+        grants.remove(grant);
+        if grants.is_empty() {
+            self.remove_role(&role)
+        } else {
+            Ok(())
+        }
     }
 
     fn give(&mut self, to: Holder, role: String) -> Result<(), No> {

@@ -33,6 +33,7 @@ impl Body {
             Body::SteerConversion(asked) => asked.application.clone(),
             Body::PlanMigration(plan) => plan.application.clone(),
             Body::ChangeAccess(asked) => asked.detail(),
+            Body::ChangeTopic(asked) => asked.detail(),
             _ => String::new(),
         }
     }
@@ -67,6 +68,8 @@ impl ChangeAccess {
             ChangeAccess::RevokeToken { token } => format!("revoke token {token}"),
             ChangeAccess::Require { credentials: true } => "require credentials".to_owned(),
             ChangeAccess::Require { credentials: false } => "require none".to_owned(),
+            ChangeAccess::Allow { to, grant } => format!("allow {to} to {grant}"),
+            ChangeAccess::Disallow { to, grant } => format!("disallow {to} to {grant}"),
             ChangeAccess::Recover => "recover".to_owned(),
         }
     }

@@ -30,6 +30,12 @@ pub enum Right {
     Administer,
     /// Say who asks, for requests that are passed on.
     Vouch,
+    /// Write to a plain topic.
+    Produce,
+    /// Create a plain topic.
+    Create,
+    /// Configure, trim and delete a plain topic.
+    Manage,
 }
 numbered!(Right {
     See = 1,
@@ -42,11 +48,14 @@ numbered!(Right {
     Operate = 8,
     Administer = 9,
     Vouch = 10,
+    Produce = 11,
+    Create = 12,
+    Manage = 13,
 });
 
 impl Right {
     /// All of them.
-    pub const ALL: [Right; 10] = [
+    pub const ALL: [Right; 13] = [
         Right::See,
         Right::Read,
         Right::Query,
@@ -57,6 +66,9 @@ impl Right {
         Right::Operate,
         Right::Administer,
         Right::Vouch,
+        Right::Produce,
+        Right::Create,
+        Right::Manage,
     ];
 
     /// Its stable name.
@@ -73,6 +85,9 @@ impl Right {
             Right::Operate => "operate",
             Right::Administer => "administer",
             Right::Vouch => "vouch",
+            Right::Produce => "produce",
+            Right::Create => "create",
+            Right::Manage => "manage",
         }
     }
 
@@ -87,7 +102,7 @@ impl Right {
     pub fn names(self) -> usize {
         match self {
             Right::See | Right::Operate | Right::Administer | Right::Vouch => 0,
-            Right::Follow | Right::Change => 1,
+            Right::Follow | Right::Change | Right::Produce | Right::Create | Right::Manage => 1,
             Right::Read | Right::Query | Right::Send | Right::Consume => 2,
         }
     }
@@ -113,12 +128,20 @@ impl Pattern {
         }
     }
 
-    fn read(text: &str) -> Option<Pattern> {
+    /// As it is written.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// The one that is written so.
+    #[must_use]
+    pub fn read(text: &str) -> Option<Pattern> {
         let name = text.strip_suffix('*').unwrap_or(text);
         let is_name = name
             .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte));
-        let is_short = text.len() <= 2 * limits::NAME_BYTES_MAX + 2;
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let is_short = name.len() <= limits::TOPIC_NAME_BYTES_MAX;
         (is_name && is_short && !text.is_empty()).then(|| Pattern(text.to_owned()))
     }
 }
@@ -146,7 +169,9 @@ pub struct Grant {
 record!(Grant { right, of, what });
 
 impl Grant {
-    fn all(right: Right) -> Grant {
+    /// A right for all names.
+    #[must_use]
+    pub fn all(right: Right) -> Grant {
         Grant {
             right,
             of: Pattern::any(),
@@ -186,7 +211,7 @@ impl fmt::Display for Grant {
 pub enum UnreadGrant {
     /// It begins with none of the rights.
     #[error(
-        "{0:?} is no right: there are see, read, query, send, follow, consume, change, operate, administer and vouch"
+        "{0:?} is no right: there are see, read, query, send, follow, consume, produce, create, manage, change, operate, administer and vouch"
     )]
     Right(String),
     /// It names more than there is.
@@ -206,7 +231,13 @@ impl std::str::FromStr for Grant {
         let right = Right::read(first).ok_or_else(|| UnreadGrant::Right(first.to_owned()))?;
         let mut grant = Grant::all(right);
         for (place, word) in words.enumerate() {
-            let pattern = Pattern::read(word).ok_or_else(|| UnreadGrant::Pattern(word.to_owned()))?;
+            // Only topics and groups have capitals in their names.
+            let may_be_kafkas = matches!(
+                right,
+                Right::Follow | Right::Consume | Right::Produce | Right::Create | Right::Manage
+            );
+            let pattern = Pattern::read(word).filter(|_| may_be_kafkas || !word.contains(char::is_uppercase));
+            let pattern = pattern.ok_or_else(|| UnreadGrant::Pattern(word.to_owned()))?;
             match place {
                 place if place >= right.names() => {
                     return Err(UnreadGrant::Names(text.to_owned(), right.name(), right.names()));
@@ -224,14 +255,16 @@ pub const BUILT_IN: [&str; 7] = ["reader", "client", "author", "operator", "admi
 
 /// What they let their holders do.
 pub(super) fn built_in(name: &str) -> Option<BTreeSet<Grant>> {
-    use Right::{Administer, Change, Consume, Follow, Operate, Query, Read, See, Send, Vouch};
+    use Right::{Administer, Change, Consume, Create, Follow, Manage, Operate, Produce, Query, Read, See, Send, Vouch};
     let rights: &[Right] = match name {
         "reader" => &[See, Read, Query, Follow],
-        "client" => &[See, Read, Query, Follow, Send, Consume],
-        "author" => &[See, Read, Query, Follow, Send, Consume, Change],
-        "operator" => &[See, Read, Query, Follow, Operate],
+        "client" => &[See, Read, Query, Follow, Send, Consume, Produce],
+        "author" => &[See, Read, Query, Follow, Send, Consume, Change, Produce, Create, Manage],
+        "operator" => &[See, Read, Query, Follow, Operate, Create, Manage],
         // It may say who may do what, and not be taken for somebody else.
-        "admin" => &[See, Read, Query, Follow, Send, Consume, Change, Operate, Administer],
+        "admin" => &[
+            See, Read, Query, Follow, Send, Consume, Change, Operate, Administer, Produce, Create, Manage,
+        ],
         "gateway" => &[See, Vouch],
         "cluster" => &[See, Read, Query, Follow, Operate, Vouch],
         _ => return None,

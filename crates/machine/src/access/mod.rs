@@ -130,13 +130,26 @@ pub struct Token {
     pub expires: Option<TimeMs>,
     /// When it was made, by log time.
     pub made: TimeMs,
+    /// By which it is known as a password of SCRAM-SHA-256.
+    pub scram: ScramKeys,
 }
 record!(Token {
     principal,
     hash,
     expires,
-    made
+    made,
+    scram
 });
+
+/// What a server keeps of a password (RFC 5802, section 3). Nobody can sign in with these alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ScramKeys {
+    /// Checks the client's proof.
+    pub stored: Digest,
+    /// Signs the server's answer.
+    pub server: Digest,
+}
+record!(ScramKeys { stored, server });
 
 /// To whom a role is given.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -163,6 +176,14 @@ impl std::fmt::Display for Holder {
             Holder::Principal { name } => formatter.write_str(name),
             Holder::Group { name } => write!(formatter, "group:{name}"),
         }
+    }
+}
+
+impl Holder {
+    /// The role that holds what was allowed to this one alone, as Kafka's ACLs do it.
+    #[must_use]
+    pub fn own_role(&self) -> String {
+        format!("acl-{}", &Digest::of(&self.to_bytes()).to_string()[..32])
     }
 }
 

@@ -96,11 +96,14 @@ impl Body {
                     Wish::to(Right::Operate)
                 }
             },
+            Body::ChangeTopic(asked) => asked.wish(),
             Body::Asked(asked) => asked.body.wish(catalog),
             // What clients never ask for is the members' affair.
             Body::Genesis(_)
             | Body::Requests(_)
             | Body::RequestsBy(_)
+            | Body::Kafka(_)
+            | Body::CleanTopics(_)
             | Body::NodeReady(_)
             | Body::RegisterNode(_)
             | Body::Tick

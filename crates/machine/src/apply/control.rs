@@ -16,10 +16,8 @@ use crate::{
 impl Machine {
     pub(crate) fn apply_control(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         if body.needs_genesis() && self.catalog.cluster.level == Level(0) {
-            return Ok(refused(
-                "no_cluster",
-                "the cluster has not begun: its first entry is missing",
-            ));
+            let why = "the cluster has not begun: its first entry is missing";
+            return Ok(refused("no_cluster", why));
         }
         let time = self.position.time;
         Ok(match body {
@@ -28,10 +26,9 @@ impl Machine {
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
             Body::LetGo(asked) => collection::let_go(self.catalog_mut(), index, asked),
             Body::DropModule(asked) => match collection::may_drop(&self.catalog, time, &asked) {
-                Ok(()) => {
-                    self.drop_module(asked.module, world)?;
-                    Decision::Done { index }
-                }
+                Ok(()) => self
+                    .drop_module(asked.module, world)
+                    .and(Ok(Decision::Done { index }))?,
                 Err(refusal) => refusal,
             },
             Body::PlanApplication(plan) => change::plan_application(self.catalog_mut(), index, time, plan),
@@ -54,7 +51,10 @@ impl Machine {
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
             Body::PinConsumer(pin) => self.pin_consumer(index, &pin),
-            Body::TrimStreams(trim) => self.trim_streams(index, trim),
+            Body::TrimStreams(trim) => self.trim_streams(index, trim, world)?,
+            Body::Kafka(requests) => self.apply_kafka(index, requests, world)?,
+            Body::ChangeTopic(asked) => self.change_topic(index, &asked, world)?,
+            Body::CleanTopics(step) => self.clean_topics(index, &step, world)?,
             Body::MarkDigest => self.mark_digest(index),
             Body::ReportDigest(report) => self.report_digest(index, &report),
             Body::OpenWindow(open) => change::open_window(self.catalog_mut(), index, time, open),

@@ -37,7 +37,7 @@ impl Machine {
         };
         let entry = entry.map_err(|error| Stop::Park(undecodable(index, &error)))?;
         let (by, body) = entry.body.apart();
-        self.timers_run.clear();
+        self.commands_run.clear();
         self.require(index, &body, world)?;
         if let Body::RunTimers(_) = &body {
             self.require_timers(entry.time, world)?;
@@ -88,6 +88,9 @@ impl Machine {
         | Body::FillTable(FillTable { application, .. }) = body
         {
             self.require_code_of(application, world)?;
+        }
+        if let Body::Kafka(requests) = body {
+            self.require_kafka(requests, world)?;
         }
         if let Body::TakeRows(asked) = body {
             self.require_code_for(asked.change, world)?;

@@ -74,6 +74,14 @@ impl Machine {
             reply.compared(&self.catalog, &mut self.trail);
             replies.push(reply);
         }
+        self.end_commands(world);
+        self.position.applied = index;
+        Ok(Output::Replies(replies))
+    }
+
+    /// Lets go of the instances that an entry's commands ran in, and chains what came of them into the digest.
+    #[inline]
+    pub(crate) fn end_commands(&mut self, world: &mut World<'_>) {
         world.applications.end_entry();
         world.converter.end_entry();
         if self.rehearsing
@@ -82,8 +90,6 @@ impl Machine {
             rehearser.end_entry();
         }
         self.position.digest.chain(&self.trail);
-        self.position.applied = index;
-        Ok(Output::Replies(replies))
     }
 
     /// Nothing of an entry is applied before all of it can be.

@@ -1,7 +1,7 @@
 //! Control entries about streams: where they begin, and where their named consumers stand.
 
 use crate::consumers::{Commit, Refusal, unknown_consumer};
-use crate::machine::Machine;
+use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
 use crate::{Catalog, CommitConsumer, Decision, Index, Offset, PinConsumer, RemoveConsumer, Stage, TrimStreams};
 
@@ -59,33 +59,43 @@ impl Machine {
         decision(index, served)
     }
 
-    pub(crate) fn trim_streams(&mut self, index: Index, trim: TrimStreams) -> Decision {
+    pub(crate) fn trim_streams(
+        &mut self,
+        index: Index,
+        trim: TrimStreams,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
         let mut further = Vec::new();
         for (stream, wanted) in trim.starts {
             let (start, end) = match self.extent(&stream) {
                 Ok(extent) => extent,
-                Err((code, reason)) => return refused(code, reason),
+                Err((code, reason)) => return Ok(refused(code, reason)),
             };
             if wanted > end {
                 let reason = format!("stream {stream} ends at {end}: it cannot begin at {wanted}, beyond its end");
-                return refused("offset_past_end", reason);
+                return Ok(refused("offset_past_end", reason));
             }
             // One that somebody else has cut further meanwhile stays so.
             if wanted > start {
                 further.push((stream, wanted));
             }
         }
-        if !further.is_empty() {
-            self.stream_starts_mut().extend(further);
+        for (stream, start) in further {
+            self.start_at(index, stream, start, world)?;
         }
-        Decision::Done { index }
+        Ok(Decision::Done { index })
     }
 
     /// Start and end of a stream: of one that was written to, or that a manifest names.
     fn extent(&self, stream: &str) -> Result<(Offset, Offset), Refusal> {
+        if let Some(extent) = self.kafka.extents.get(stream) {
+            return Ok((extent.start, extent.end));
+        }
         match self.position.streams.get(stream) {
             Some(end) => Ok((self.stream_starts().get(stream).copied().unwrap_or_default(), *end)),
-            None if self.catalog.has_stream(stream) => Ok((Offset(0), Offset(0))),
+            None if self.catalog.has_stream(stream) || self.catalog.partition_of(stream).is_some() => {
+                Ok((Offset(0), Offset(0)))
+            }
             None => Err((
                 "unknown_stream",
                 format!("there is no stream {stream:?}: seachange stream list shows those there are"),

@@ -12,6 +12,8 @@ mod feeds;
 mod force;
 mod hostile;
 mod indexes;
+mod kafka;
+mod kafka_groups;
 mod kept_tables;
 mod level;
 mod limits;

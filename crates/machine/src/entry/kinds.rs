@@ -12,6 +12,7 @@ use crate::{
     AssignVerification, ChangeSetting, ConvertRows, DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver,
     LetGo, Level, NoteMember, OpenWindow, PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover,
     Rehearsed, SkipEntry, SteerConversion, SteerMigration, StepTakeover, SwitchFeed, TakeEvents, TakeRows, Verified,
+    kafka,
 };
 
 /// What is particular about a kind of entry.
@@ -181,6 +182,12 @@ kinds! {
     50 ChangeAccess(body: ChangeAccess) [Relief, Since(Feature::Access)];
     /// Plans how connections are secured.
     51 PlanSecurity(body: PlanSecurity) [Since(Feature::Access)];
+    /// Requests of Kafka's clients, packed.
+    52 Kafka(body: Vec<kafka::Request>) [Clients, Since(Feature::Topics)];
+    /// Creates, changes or deletes a plain topic.
+    53 ChangeTopic(body: kafka::ChangeTopic) [Relief, Since(Feature::Topics)];
+    /// Compacts a topic, or lets something expire.
+    54 CleanTopics(body: kafka::Cleaning) [Relief, Since(Feature::Topics)];
 }
 
 impl Body {

@@ -23,6 +23,8 @@ pub enum Decision {
     Planned(ChangeId),
     /// A node was registered.
     Registered(NodeId),
+    /// What came of each request of Kafka's clients, in order.
+    Answered(Vec<crate::kafka::Answer>),
     /// Refused: nothing was changed; the reason is the same on every node.
     Refused {
         /// A stable name of the reason.
@@ -39,6 +41,10 @@ impl Codec for Decision {
             Decision::SessionOpened(session) => (2, session.0),
             Decision::Planned(change) => (3, change.0),
             Decision::Registered(node) => (4, node.0),
+            Decision::Answered(answers) => {
+                out.push(6);
+                return answers.encode(out);
+            }
             Decision::Refused { code, reason } => {
                 out.push(5);
                 (*code).to_owned().encode(out);
@@ -50,6 +56,9 @@ impl Codec for Decision {
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let kind = reader.byte()?;
+        if kind == 6 {
+            return Codec::decode(reader).map(Decision::Answered);
+        }
         if kind == 5 {
             let code = refusal::known(&String::decode(reader)?);
             let reason = Codec::decode(reader)?;

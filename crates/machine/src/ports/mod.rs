@@ -10,6 +10,7 @@ mod rehearser;
 mod snapshots;
 mod state;
 mod streams;
+mod topics;
 
 pub use applications::{Applications, Call, CallError, CallOutcome, Context, Misuse, Pair, Trap};
 pub use cluster::{Cluster, Pending};
@@ -25,3 +26,4 @@ pub use state::{Row, StateError, StateRead, StateTxn};
 pub use streams::{
     BatchPage, ChangePage, ChangesFrom, Event, EventPage, EventView, StreamStatus, Streams, TableChange, WantedChanges,
 };
+pub use topics::{Fetched, Topics};

@@ -148,6 +148,11 @@ pub enum ReadError {
     /// No such stream.
     #[error("there is no stream {0:?}")]
     UnknownStream(String),
+    /// The stream holds no events.
+    #[error(
+        "{0:?} is no stream of events: a partition of a plain topic is read with a client of Kafka's, such as kcat"
+    )]
+    Partition(String),
     /// What lies on this node's disk is not what it should be.
     #[error("this node's data is damaged: {0}")]
     Damaged(String),

@@ -71,4 +71,7 @@ pub trait StateTxn: StateRead {
     }
     /// Appends an event to a stream, after all those of earlier entries.
     fn emit(&mut self, stream: &str, event: crate::EventView<'_>);
+    /// Appends a producer's record batch to a partition, where its first record gets the offset `base`. Whoever keeps no streams
+    /// has nothing to do.
+    fn emit_batch(&mut self, _stream: &str, _base: crate::Offset, _batch: Bytes) {}
 }

@@ -54,6 +54,7 @@ async fn start(directory: &Path) -> Node {
     let environment = real::environment();
     let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
     let config = Config {
+        kafka_address: String::new(),
         name: "a".to_owned(),
         data: directory.join("a"),
         peer_address: listener.local_addr().to_string(),

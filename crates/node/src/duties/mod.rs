@@ -5,6 +5,7 @@
 
 mod absent;
 mod changes;
+mod cleaning;
 mod collection;
 mod deadlines;
 mod fences;
@@ -74,12 +75,17 @@ trait Duty: Send {
     /// The next entry that is due, if one is. It is asked again after each entry.
     fn next(&mut self, look: &Look<'_>) -> Option<Due>;
 
+    /// Entries that it may bring before the next duty has its turn.
+    fn entries_max(&self) -> usize {
+        1
+    }
+
     /// Another node leads: what was noted here is not known to be so any more.
     fn resign(&mut self) {}
 }
 
 pub async fn run(hands: Hands) {
-    let mut duties: [Box<dyn Duty>; 11] = [
+    let mut duties: [Box<dyn Duty>; 12] = [
         Box::new(fences::Fences),
         Box::new(deadlines::Deadlines),
         Box::new(timers::Timers),
@@ -89,6 +95,7 @@ pub async fn run(hands: Hands) {
         Box::new(levels::Levels::default()),
         Box::new(members::Members::default()),
         Box::new(collection::Collection::default()),
+        Box::new(cleaning::Cleaner::default()),
         Box::new(retention::Trims::new(hands.retention, hands.streams.clone())),
         Box::new(marks::Marks::new(
             hands.options.scan_interval,
@@ -108,18 +115,19 @@ pub async fn run(hands: Hands) {
                 duty.resign();
                 continue;
             }
-            let (facts, members) = (hands.published.facts(), hands.group.view().members);
-            let levels = hands.leader.peers().levels();
-            let look = Look {
-                facts: &facts,
-                members: &members,
-                near: &near,
-                levels: &levels,
-                node: hands.node,
-                now: hands.environment.clock.now(),
-                log_time: hands.clocks.log_time(),
-            };
-            if let Some(due) = duty.next(&look) {
+            for _ in 0..duty.entries_max() {
+                let (facts, members) = (hands.published.facts(), hands.group.view().members);
+                let levels = hands.leader.peers().levels();
+                let look = Look {
+                    facts: &facts,
+                    members: &members,
+                    near: &near,
+                    levels: &levels,
+                    node: hands.node,
+                    now: hands.environment.clock.now(),
+                    log_time: hands.clocks.log_time(),
+                };
+                let Some(due) = duty.next(&look) else { break };
                 propose(&hands, due, &mut failed).await;
             }
         }
@@ -129,7 +137,7 @@ pub async fn run(hands: Hands) {
 async fn propose(hands: &Hands, Due { body, what }: Due, failed: &mut String) {
     let is_routine = matches!(
         body,
-        Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::RunTimers(_)
+        Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::RunTimers(_) | Body::CleanTopics(_)
     );
     match hands.cluster.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => info!(what, reason, "not done after all"),

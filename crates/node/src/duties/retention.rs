@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use environment::Moment;
+use machine::kafka::{Config, Topic, is_partition};
 use machine::{Body, Catalog, Offset, Setting, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
 
@@ -41,17 +42,36 @@ impl Trims {
 impl Duty for Trims {
     fn next(&mut self, look: &Look<'_>) -> Option<Due> {
         let retention = self.retention.set_for(look.catalog());
-        if retention == Retention::default() || look.now < self.due {
+        if (retention == Retention::default() && look.catalog().topics.is_empty()) || look.now < self.due {
             return None;
         }
         self.due = look.now + RETENTION_INTERVAL;
-        let spans = self.streams.spans().into_iter();
-        let starts: BTreeMap<String, Offset> = spans
-            .filter_map(|(stream, extent)| Some((stream, retention.start_of(&extent, look.log_time.0)?)))
+        let (spans, now_ms) = (self.streams.spans(), look.log_time.0);
+        let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
+        let mut starts: BTreeMap<String, Offset> = of_events
+            .filter_map(|(stream, extent)| Some((stream.clone(), retention.start_of(extent, now_ms)?)))
             .collect();
+        for topic in look.catalog().topics.values() {
+            let start = |stream| partition_start(topic, spans.get(&stream)?, now_ms).map(|start| (stream, start));
+            starts.extend(topic.streams().filter_map(start));
+        }
         let what = format!("trimming streams to what is to be kept: {starts:?}");
         (!starts.is_empty()).then(|| Due::new(Body::TrimStreams(TrimStreams { starts }), what))
     }
+}
+
+/// Where a partition is to begin, by its topic's configs. Its last segment goes too, once all of it is too old.
+fn partition_start(topic: &Topic, extent: &StreamSpan, now_ms: u64) -> Option<Offset> {
+    let (age_ms, bytes) = (
+        topic.retention(Config::RETENTION_MS),
+        topic.retention(Config::RETENTION_BYTES),
+    );
+    let latest = extent.segments.iter().map(|segment| segment.last.0).max()?;
+    if age_ms.is_some_and(|age_ms| latest.saturating_add(age_ms) < now_ms) {
+        return (extent.end > extent.start).then_some(extent.end);
+    }
+    let age = age_ms.map(Duration::from_millis);
+    Retention { bytes, age }.start_of(extent, now_ms)
 }
 
 impl Retention {
@@ -185,6 +205,26 @@ mod tests {
             with(&[(Setting::StreamRetainBytes, 0), (Setting::StreamRetainHours, 0)]),
             (None, None)
         );
+    }
+
+    #[test]
+    fn a_topic_goes_by_its_own_configs() {
+        let start = |name: &str, value: &str, now_s: u64| {
+            let configs = [(name.to_owned(), value.to_owned())].into();
+            partition_start(
+                &Topic {
+                    configs,
+                    ..Topic::default()
+                },
+                &extent(0, 5),
+                now_s * 1000,
+            )
+            .map(|start| start.0)
+        };
+        assert_eq!(start("retention.bytes", "300", 0), Some(20));
+        assert_eq!(start("retention.ms", "25000", 40), Some(10));
+        assert_eq!(start("retention.ms", "25000", 76), Some(50));
+        assert_eq!(start("retention.ms", "-1", 1 << 40), None);
     }
 
     #[test]

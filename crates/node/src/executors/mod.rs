@@ -100,7 +100,7 @@ pub struct Hands {
 impl Hands {
     /// Starts all of them. `join`: a member's peer address that this node was told; `standing`: where it stands, and whether it was given
     /// its name.
-    pub fn start(&self, register: RegisterNode, join: Option<String>, standing: (String, bool)) {
+    pub fn start(&self, register: RegisterNode, join: Option<String>, standing: machine::MemberNotes) {
         self.environment
             .spawn("announce", announce::run(self.clone(), register));
         self.environment.spawn("modules", modules::run(self.clone()));

@@ -1,14 +1,14 @@
 //! What a member says of itself beside its name and addresses. Whoever has started again is not about to be stopped any more.
 
 use environment::timeout;
-use machine::{Body, Feature, Index, MemberNote, NoteMember};
+use machine::{Body, Feature, Index, MemberNote, MemberNotes, NoteMember};
 use tracing::warn;
 
 use super::Hands;
 use crate::limits::ANNOUNCE_AGAIN;
 
-/// `zone`: where this node stands, as it was told; `named`: whether it was given its name.
-pub async fn run(hands: Hands, (zone, named): (String, bool)) {
+/// `own`: its zone, its address for Kafka's clients and whether it was given its name, as it was told.
+pub async fn run(hands: Hands, own: MemberNotes) {
     let mut seen = Index::default();
     while hands.news(&mut seen).await {
         let catalog = hands.published.catalog();
@@ -22,8 +22,11 @@ pub async fn run(hands: Hands, (zone, named): (String, bool)) {
         let notes = hands.published.catalog().member_notes(hands.node);
         let what = match () {
             () if notes.drained => MemberNote::Drained { is: false },
-            () if named && !notes.named => MemberNote::Named,
-            () if notes.zone != zone => MemberNote::Zone { name: zone.clone() },
+            () if own.named && !notes.named => MemberNote::Named,
+            () if notes.zone != own.zone => MemberNote::Zone { name: own.zone.clone() },
+            () if notes.kafka != own.kafka => MemberNote::Kafka {
+                address: own.kafka.clone(),
+            },
             () => return,
         };
         let note = NoteMember { node: hands.node, what };

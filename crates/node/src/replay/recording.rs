@@ -160,7 +160,10 @@ impl Recording {
         }
         if has_ours {
             let own = format!("{}.", self.application);
-            let events = emitted(&step.events).filter(|event| event.stream.starts_with(&own));
+            // Replies are recorded as outcomes.
+            let replies = machine::kafka::replies_of(&self.application);
+            let events =
+                emitted(&step.events).filter(|event| event.stream.starts_with(&own) && event.stream != replies);
             entry.events.extend(events);
             self.entries.push(entry);
         }

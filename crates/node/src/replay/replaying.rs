@@ -208,7 +208,7 @@ impl Replay {
             Output::Decision(_) | Output::Void => {}
         }
         match control.map(|entry| entry.body.apart().1) {
-            Some(Body::RunTimers(_)) => step.timers = self.player.machine.timers_run().to_vec(),
+            Some(Body::RunTimers(_) | Body::Kafka(_)) => step.timers = self.player.machine.commands_run().to_vec(),
             Some(Body::MarkDigest) => self.marks.extend(self.player.machine.marked()),
             Some(Body::ReportDigest(report)) => {
                 step.proofs.extend(self.marks.get(&report.mark).map(|ours| Proof {

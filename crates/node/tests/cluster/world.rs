@@ -197,6 +197,7 @@ impl World {
             data: self.data(name),
             peer_address: peer.clone(),
             http_address: "127.0.0.1:1".to_owned(),
+            kafka_address: String::new(),
             join: join.map(|join| if join == ITSELF { peer.clone() } else { join.to_owned() }),
             zone: String::new(),
             named: false,

@@ -39,8 +39,11 @@ A grant is a right and the names that it is for, with a star at the end for all 
   read APP TABLE               rows of tables
   query APP QUERY              queries
   send APP COMMAND             commands
-  follow STREAM                events of streams
-  consume STREAM CONSUMER      consumers of streams, which it moves
+  follow STREAM                events of streams, records of topics
+  consume STREAM CONSUMER      consumers of streams and groups of topics, which it moves
+  produce TOPIC                write to plain topics
+  create TOPIC                 create them
+  manage TOPIC                 configure, trim and delete them
   change APP                   install, upgrade and remove applications
   operate                      members, level, settings, backups, migrations
   administer                   say who may do what, and read who did";

@@ -46,6 +46,9 @@ pub struct Ready {
     pub http: String,
     /// Where it serves its peers.
     pub peer: String,
+    /// Where it serves Kafka's protocol, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<String>,
     /// The process.
     pub pid: u32,
 }
@@ -120,15 +123,21 @@ impl Arguments {
             name: config.name.clone(),
             http: running.http_address().to_string(),
             peer: running.peer_address().to_string(),
+            kafka: running.kafka_address().map(|address| address.to_string()),
             pid: std::process::id(),
         };
         let json = self.json;
         environment.spawn_worker("standard output", async move {
             let Ready { name, http, peer, .. } = &ready;
+            let kafka = ready
+                .kafka
+                .as_ref()
+                .map(|kafka| format!(", Kafka on {kafka}"))
+                .unwrap_or_default();
             let said = match json {
                 true => output::json(&ready),
                 false => output::line(format!(
-                    "seachange: node {name:?} serves HTTP on {http}, peers on {peer}"
+                    "seachange: node {name:?} serves HTTP on {http}, peers on {peer}{kafka}"
                 )),
             };
             if let Err(error) = said {

@@ -12,6 +12,8 @@ pub struct ConfigFile {
     pub data: Option<PathBuf>,
     pub http: Option<String>,
     pub peer: Option<String>,
+    pub kafka: Option<String>,
+    pub advertise_kafka: Option<String>,
     pub join: Option<String>,
     pub zone: Option<String>,
     pub learner: Option<bool>,

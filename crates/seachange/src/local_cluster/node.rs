@@ -53,6 +53,7 @@ impl LocalNode {
                 name,
                 http: "127.0.0.1:0".into(),
                 peer: "127.0.0.1:0".into(),
+                kafka: None,
                 pid: 0,
             },
             process: None,
@@ -124,6 +125,12 @@ impl LocalNode {
             }
         }
         command
+    }
+
+    /// Where it serves Kafka's protocol, if it was told to.
+    #[must_use]
+    pub fn kafka(&self) -> Option<&str> {
+        self.ready.kafka.as_deref()
     }
 
     pub(super) fn set_program(&mut self, program: &Path) {

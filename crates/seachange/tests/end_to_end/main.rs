@@ -13,6 +13,7 @@ mod demo;
 mod dev;
 mod flights;
 mod formats;
+mod kafka;
 mod killed;
 mod load;
 mod lost_voter;

@@ -112,7 +112,7 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
 
     let other = Certificates::new();
     let eve = Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
-    eve.fails(&["status"], "it does not trust the authority");
+    eve.fails(&["status", "--timeout", "3"], "it does not trust the authority");
     let https = format!("https://{}", cluster.addresses()[0]);
     assert!(plain.fails(2, &["status", "--at", &https]).contains("--ca"));
     line.ok(&["status", "--at", &https]);
@@ -145,7 +145,7 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
             ("--certificate", &certificates.path("ada.crt")),
         ],
     );
-    ada.fails(&["status"], "it does not trust the authority");
+    ada.fails(&["status", "--timeout", "3"], "it does not trust the authority");
     cluster.stop().await;
 }
 

@@ -1,6 +1,7 @@
 //! Kafka's record batch, format v2, as Seachange writes it: uncompressed, no producer, no transaction, the time of creation.
 //! A record has a header only where its value has another version than the first: `version`, in decimal. The encoder is
 //! pinned: the same events give the same bytes in every release.
+//! A partition of a plain topic holds batches as their producers have packed them; only their headers are read here.
 //!
 //! Layout (big-endian): <https://kafka.apache.org/documentation/#recordbatch>. The integers within records are
 //! varints in zigzag form.
@@ -31,6 +32,8 @@ pub struct Header {
     pub next: Offset,
     /// Time that the events' times are relative to.
     pub time: TimeMs,
+    /// No event is later.
+    pub time_max: TimeMs,
     /// How many events.
     pub count: u32,
     /// Bytes of the whole batch.
@@ -166,12 +169,14 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
         return Err("a batch has a magic number other than 2");
     }
     reader.take(4)?; // checksum
-    if reader.take(2)? != [0, 0] {
+    // The lowest four bits are the compression and the type of timestamps.
+    if !matches!(reader.take(2)?, [0, 0..16]) {
         return Err("a batch has attributes that are never written");
     }
     let last_delta = u32::try_from(reader.i32()?).map_err(|_| "a batch's last offset is negative")?;
     let time = reader.i64()? as u64;
-    reader.take(8 + 8 + 2 + 4)?; // largest time, producer, epoch, sequence
+    let time_max = TimeMs(reader.i64()? as u64);
+    reader.take(8 + 2 + 4)?; // producer, epoch, sequence
     let count = u32::try_from(reader.i32()?).map_err(|_| "a batch's count is negative")?;
     if count == 0 || count != last_delta + 1 {
         return Err("a batch's count and last offset do not agree");
@@ -183,6 +188,7 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
         base: Offset(base),
         next: Offset(next),
         time: TimeMs(time),
+        time_max,
         count,
         bytes: length + UNCOUNTED_BYTES,
     })
@@ -212,6 +218,9 @@ pub fn check(bytes: &[u8]) -> Result<Header, &'static str> {
 /// What is wrong with it.
 pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
     let header = header(batch)?;
+    if batch[CHECKSUM_AT + 5] != 0 {
+        return Err("a batch of events has attributes that only producers write");
+    }
     let records = batch.get(HEADER_BYTES..header.bytes);
     let mut reader = Reader {
         bytes: records.ok_or("a batch is cut short")?,

@@ -32,7 +32,7 @@ pub use reader::{SegmentSpan, StreamReader, StreamSpan};
 pub use sync::SyncJob;
 pub use trim::{Removal, Trimmed};
 
-use crate::limits::STREAM_SEGMENT_BYTES;
+use crate::limits::{STREAM_SEGMENT_BYTES, STREAMS_OPEN_MAX};
 use reader::{Extent, Published, Shared};
 use segment::{HEADER_BYTES, Index, Segment};
 
@@ -75,7 +75,8 @@ pub struct Streams {
 /// What a sync has to do.
 #[derive(Default)]
 struct Unsynced {
-    files: BTreeMap<PathBuf, Arc<dyn File>>,
+    /// None: it was closed, and is opened again for the sync.
+    files: BTreeMap<PathBuf, Option<Arc<dyn File>>>,
     directories: BTreeSet<PathBuf>,
 }
 
@@ -88,6 +89,8 @@ struct Tail {
     /// The file that is written to, and the position after what the buffers will bring there.
     position: Option<u64>,
     pieces: Vec<Piece>,
+    /// See [`STREAMS_OPEN_MAX`].
+    stays_open: bool,
 }
 
 /// Batches for one segment.
@@ -96,11 +99,9 @@ struct Piece {
     fresh: bool,
     base: Offset,
     next: Offset,
-    /// Time of the last batch.
-    time: TimeMs,
     bytes: Vec<u8>,
-    /// First offset and position of each batch.
-    batches: Vec<(Offset, u64)>,
+    /// First offset, position and latest time of each batch.
+    batches: Vec<(Offset, u64, TimeMs)>,
 }
 
 impl Streams {
@@ -199,12 +200,34 @@ impl Streams {
         if events.clone().next().is_none() {
             return Ok(());
         }
+        let mut bytes = Vec::new();
+        batch::encode(time, events, &mut bytes);
+        self.append_batch(stream, expected, bytes)
+    }
+
+    /// Adds a whole record batch to the buffers, whose first record gets the offset `base`: no checksum covers that.
+    ///
+    /// # Errors
+    /// As [`Streams::append`]; [`Error::Damaged`] where it is no batch.
+    pub fn append_batch(&mut self, stream: &str, base: Offset, mut bytes: Vec<u8>) -> Result<(), Error> {
+        let expected = self.next(stream);
+        if base != expected {
+            return Err(Error::Order {
+                stream: stream.to_owned(),
+                expected,
+                found: base,
+            });
+        }
+        if let Some(offset) = bytes.first_chunk_mut() {
+            *offset = base.0.to_be_bytes();
+        }
+        let header = batch::header(&bytes).map_err(|detail| Error::damaged(&self.directory.join(stream), 0, detail))?;
         if !self.tails.contains_key(stream) {
             check_name(stream)?;
             self.add(stream, Offset(0), Offset(0), Vec::new());
         }
         if let Some(tail) = self.tails.get_mut(stream) {
-            tail.append(&self.options, time, events);
+            tail.append(&self.options, header, bytes);
             self.touched.insert(stream.to_owned());
         }
         Ok(())
@@ -261,6 +284,7 @@ impl Streams {
             next: end,
             position,
             pieces: Vec::new(),
+            stays_open: self.tails.len() < STREAMS_OPEN_MAX,
         };
         self.tails.insert(stream.to_owned(), tail);
     }
@@ -277,34 +301,24 @@ impl Drop for Streams {
 }
 
 impl Tail {
-    fn append<'e>(
-        &mut self,
-        options: &StreamOptions,
-        time: TimeMs,
-        events: impl Iterator<Item = EventView<'e>> + Clone,
-    ) {
-        let mut bytes = Vec::new();
-        let count = batch::encode(time, events, &mut bytes);
+    fn append(&mut self, options: &StreamOptions, header: batch::Header, bytes: Vec<u8>) {
         let room = self
             .position
             .filter(|position| segment::has_room(options, *position, bytes.len()));
         let batch_bytes = bytes.len() as u64;
-        let base = self.next;
-        let next = Offset(base.0 + u64::from(count));
+        let (base, next, time) = (header.base, header.next, header.time_max);
         let position = room.unwrap_or(HEADER_BYTES as u64);
         match self.pieces.last_mut().filter(|_| room.is_some()) {
             Some(piece) => {
                 piece.bytes.extend_from_slice(&bytes);
-                piece.batches.push((base, position));
+                piece.batches.push((base, position, time));
                 piece.next = next;
-                piece.time = time;
             }
             None => self.pieces.push(Piece {
                 fresh: room.is_none(),
                 base,
                 next,
-                time,
-                batches: vec![(base, position)],
+                batches: vec![(base, position, time)],
                 bytes,
             }),
         }
@@ -349,7 +363,7 @@ impl Tail {
             path,
             file: Some(file),
             bytes: HEADER_BYTES as u64,
-            last: piece.time,
+            last: TimeMs::default(),
             index: Index::default(),
         });
         Ok(())
@@ -372,14 +386,15 @@ impl Tail {
             (segment.path.clone(), file, segment.bytes)
         };
         file.write_all_at(&piece.bytes, at).map_err(Error::disk(&path))?;
-        unsynced.files.insert(path, file);
+        unsynced.files.insert(path, self.stays_open.then_some(file));
         let mut extent = self.published.extent.write();
         extent.end = piece.next;
         if let Some(segment) = extent.segments.last_mut() {
+            segment.file.take_if(|_| !self.stays_open);
             segment.bytes += piece.bytes.len() as u64;
-            segment.last = piece.time;
-            for (base, position) in &piece.batches {
-                segment.index.note(*base, *position);
+            for (base, position, time) in &piece.batches {
+                segment.index.note(*base, *position, segment.last);
+                segment.last = segment.last.max(*time);
             }
         }
         Ok(())

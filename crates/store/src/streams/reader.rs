@@ -161,6 +161,35 @@ impl StreamReader {
         streams.get(stream).map(|published| published.extent.read().end)
     }
 
+    /// Whole batches from the one that holds `from` on, as [`StreamReader::read_batches`] but uncut. Blocks.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read_whole(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Bytes, Error> {
+        match self.find(stream, from)?.and_then(|found| found.place) {
+            Some(place) => Ok(self.fetch(stream, &place, from..Offset(u64::MAX), bytes_max)?.1.batches),
+            None => Ok(Bytes::new()),
+        }
+    }
+
+    /// Where a stream begins and ends. None: no such stream.
+    #[must_use]
+    pub fn extent(&self, stream: &str) -> Option<Range<Offset>> {
+        let streams = self.shared.streams.read();
+        let extent = streams.get(stream)?.extent.read();
+        Some(extent.start..extent.end)
+    }
+
+    /// An offset shortly before the first event that is not older than `time`; the end, where there is none. None: no such stream.
+    #[must_use]
+    pub fn near(&self, stream: &str, time: TimeMs) -> Option<Offset> {
+        let streams = self.shared.streams.read();
+        let extent = streams.get(stream)?.extent.read();
+        let segment = extent.segments.iter().find(|segment| segment.last >= time);
+        let near = segment.map_or(extent.end, |segment| segment.index.near(time).unwrap_or(segment.base));
+        Some(near.max(extent.start))
+    }
+
     /// All streams, by name.
     #[must_use]
     pub fn spans(&self) -> BTreeMap<String, StreamSpan> {

@@ -26,7 +26,7 @@ pub(super) struct Segment {
     pub file: Option<Arc<dyn File>>,
     /// Bytes that hold header and batches.
     pub bytes: u64,
-    /// Time of its last batch.
+    /// Time of its latest event.
     pub last: TimeMs,
     pub index: Index,
 }
@@ -41,19 +41,19 @@ impl Segment {
     }
 }
 
-/// Where some of the batches of a segment begin.
+/// Where some of the batches of a segment begin, each with the time of the latest event before it.
 #[derive(Default)]
-pub(super) struct Index(Vec<(Offset, u64)>);
+pub(super) struct Index(Vec<(Offset, u64, TimeMs)>);
 
 impl Index {
     /// Notes a batch, if the last one noted is far enough before it.
-    pub(super) fn note(&mut self, base: Offset, position: u64) {
+    pub(super) fn note(&mut self, base: Offset, position: u64, latest: TimeMs) {
         if self
             .0
             .last()
-            .is_none_or(|(_, last)| position >= last + STREAM_INDEX_BYTES)
+            .is_none_or(|(_, last, _)| position >= last + STREAM_INDEX_BYTES)
         {
-            self.0.push((base, position));
+            self.0.push((base, position, latest));
         }
     }
 
@@ -64,8 +64,14 @@ impl Index {
 
     /// Where to look for an event: a batch at or before its own, by its first event and its place.
     pub(super) fn find(&self, offset: Offset) -> Option<(Offset, u64)> {
-        let after = self.0.partition_point(|(base, _)| *base <= offset);
-        after.checked_sub(1).map(|at| self.0[at])
+        let after = self.0.partition_point(|(base, ..)| *base <= offset);
+        after.checked_sub(1).map(|at| (self.0[at].0, self.0[at].1))
+    }
+
+    /// The last batch noted before which all events are older than `time`.
+    pub(super) fn near(&self, time: TimeMs) -> Option<Offset> {
+        let after = self.0.partition_point(|(.., latest)| *latest < time);
+        after.checked_sub(1).map(|at| self.0[at].0)
     }
 }
 
@@ -126,10 +132,10 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
             let detail = format!("the state ends at event {end}, within the batch up to {}", batch.next);
             return Err(Error::damaged(path, position, detail));
         }
-        index.note(batch.base, position);
+        index.note(batch.base, position, last);
         position += batch.bytes as u64;
         next = batch.next;
-        last = batch.time;
+        last = last.max(batch.time_max);
     }
     let segment = Segment {
         base,

@@ -10,7 +10,7 @@ use super::Error;
 #[must_use = "what was written is durable only once this has run"]
 pub struct SyncJob {
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) files: BTreeMap<PathBuf, Arc<dyn File>>,
+    pub(super) files: BTreeMap<PathBuf, Option<Arc<dyn File>>>,
     pub(super) directories: BTreeSet<PathBuf>,
 }
 
@@ -21,7 +21,11 @@ impl SyncJob {
     /// [`Error::Disk`]: what is durable is unknown, and the node must stop.
     pub fn run(self) -> Result<(), Error> {
         for (path, file) in &self.files {
-            file.sync_data().map_err(Error::disk(path))?;
+            let synced = match file {
+                Some(file) => file.sync_data(),
+                None => self.disk.open(path).and_then(|file| file.sync_data()),
+            };
+            synced.map_err(Error::disk(path))?;
         }
         for directory in &self.directories {
             self.disk.sync_dir(directory).map_err(Error::disk(directory))?;

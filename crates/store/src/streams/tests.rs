@@ -591,3 +591,28 @@ async fn a_byte_that_flips_while_a_stream_is_read_is_never_given_out() {
         file.write_all_at(&[whole[at]], at as u64).unwrap();
     }
 }
+
+#[test]
+fn of_many_streams_some_stay_open_and_all_are_synced() {
+    let disk = CrashDisk::default();
+    let mut streams = open(&disk, &[]).unwrap();
+    let names: Vec<String> = (0..STREAMS_OPEN_MAX + 2)
+        .map(|number| format!("7-t.{number}"))
+        .collect();
+    for name in &names {
+        streams.append(name, TimeMs(1), &batch(0..2)).unwrap();
+    }
+    streams.flush().unwrap();
+    let open_tails = streams
+        .tails
+        .values()
+        .filter(|tail| tail.published.extent.read().segments[0].file.is_some());
+    assert_eq!(
+        [open_tails.count(), streams.unsynced.files.values().flatten().count()],
+        [STREAMS_OPEN_MAX; 2]
+    );
+    streams.sync().unwrap();
+    let ends: Vec<_> = names.iter().map(|name| (name.as_str(), 2)).collect();
+    let again = open(&disk.crash(&mut Dice(7)), &ends).unwrap();
+    assert_eq!(all(&again.reader(), &names[STREAMS_OPEN_MAX + 1], 1 << 20), batch(0..2));
+}

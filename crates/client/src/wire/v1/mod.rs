@@ -30,6 +30,7 @@ mod status;
 mod stream;
 mod takeover;
 mod tls;
+mod topic;
 mod trace;
 mod watch;
 
@@ -96,5 +97,6 @@ pub use takeover::{
     ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
 };
 pub use tls::{CertificateRecord, TlsInfo, TlsRequest};
+pub use topic::{TopicChanged, TopicList, TopicRecord, TopicRequest};
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use watch::{WatchRecord, Watched};

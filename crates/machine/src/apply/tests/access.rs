@@ -38,7 +38,7 @@ impl Run {
     }
 
     /// A cluster in which ada administers and bob sends commands.
-    fn closed() -> Run {
+    pub(super) fn closed() -> Run {
         let mut run = Run::at(Level(2));
         run.switched(1, 1, &[]);
         assert_eq!(run.access(owner(), give("ada", "admin")), "done");
@@ -155,6 +155,10 @@ fn a_token_counts_until_it_is_revoked_and_nobody_takes_their_own_last_key() {
     let hash = Digest::of(b"secret");
     let token = Some(TokenId::of(&hash));
     let add = ChangeAccess::AddToken {
+        scram: crate::ScramKeys {
+            stored: Digest([0; 32]),
+            server: Digest([0; 32]),
+        },
         principal: "eve".into(),
         hash,
         expires: None,
@@ -220,6 +224,10 @@ fn where_the_administrators_keys_are_lost_the_owners_of_a_majority_make_new_ones
 fn a_copy_takes_no_tokens_of_the_cluster_it_is_of_unless_told_so() {
     let mut run = Run::closed();
     let add = ChangeAccess::AddToken {
+        scram: crate::ScramKeys {
+            stored: Digest([0; 32]),
+            server: Digest([0; 32]),
+        },
         principal: "eve".into(),
         hash: Digest::of(b"secret"),
         expires: None,

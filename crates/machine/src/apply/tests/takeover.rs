@@ -297,6 +297,10 @@ fn credentials_count_on_both_sides_and_what_was_revoked_stays_so() {
         done(run.control(Body::ChangeAccess(asked).asked_by(Asker { caller, from })))
     };
     let token = |name: &str| ChangeAccess::AddToken {
+        scram: crate::ScramKeys {
+            stored: Digest([0; 32]),
+            server: Digest([0; 32]),
+        },
         principal: name.to_owned(),
         hash: Digest::of(name.as_bytes()),
         expires: None,

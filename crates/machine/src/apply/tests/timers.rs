@@ -21,7 +21,7 @@ impl Run {
             self.control(Body::RunTimers(RunTimers { due })),
             Decision::Done { .. }
         ));
-        let ran = self.machine.timers_run().iter();
+        let ran = self.machine.commands_run().iter();
         ran.map(|(request, _)| String::from_utf8_lossy(&request.payload).into_owned())
             .collect()
     }

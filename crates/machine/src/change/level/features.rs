@@ -42,11 +42,13 @@ pub enum Feature {
     Takeovers,
     /// The log says who may do what, and who has asked for what.
     Access,
+    /// Kafka's clients have topics, producers and groups.
+    Topics,
 }
 
 impl Feature {
     /// All of them, in the order of their levels.
-    pub const ALL: [Feature; 17] = [
+    pub const ALL: [Feature; 18] = [
         Feature::KeptTables,
         Feature::RequestHashes,
         Feature::PanicTexts,
@@ -64,6 +66,7 @@ impl Feature {
         Feature::Migrations,
         Feature::Takeovers,
         Feature::Access,
+        Feature::Topics,
     ];
 
     /// The first level that has it.
@@ -86,7 +89,8 @@ impl Feature {
             | Feature::TableUse
             | Feature::Migrations
             | Feature::Takeovers
-            | Feature::Access => Level(2),
+            | Feature::Access
+            | Feature::Topics => Level(2),
         }
     }
 
@@ -123,6 +127,7 @@ impl Feature {
             Feature::TableUse => "nobody can say when a table was written last",
             Feature::Migrations => "rows cannot come from another cluster: somebody copies them by hand",
             Feature::Access => "whoever reaches a node may do everything, and nobody can say who did",
+            Feature::Topics => "Kafka's clients are not served",
             Feature::Takeovers => "no other cluster can take over with its clients: they are led over by hand",
             Feature::PassedCommands => {
                 "a command over HTTP that reaches another node than the leader goes on over a new connection, which takes time"

@@ -37,12 +37,15 @@ pub struct MemberNotes {
     pub drained: bool,
     /// It was given its name, although that is the one that nodes have without: it means the member of that name.
     pub named: bool,
+    /// `HOST:PORT` where it speaks Kafka's protocol; empty: it does not.
+    pub kafka: String,
 }
 record!(MemberNotes {
     zone,
     learner,
     drained,
-    named
+    named,
+    kafka
 });
 
 /// Says something of a member.
@@ -77,6 +80,11 @@ pub enum MemberNote {
     Lead,
     /// It was given its name.
     Named,
+    /// Where it speaks Kafka's protocol.
+    Kafka {
+        /// See [`MemberNotes::kafka`].
+        address: String,
+    },
 }
 variants!(MemberNote {
     1 Zone { name },
@@ -84,6 +92,7 @@ variants!(MemberNote {
     3 Drained { is },
     4 Lead {},
     5 Named {},
+    6 Kafka { address },
 });
 
 /// Notes it, or says why not.
@@ -114,6 +123,10 @@ pub(crate) fn note(catalog: &mut Catalog, index: Index, asked: NoteMember) -> De
         }
         MemberNote::Drained { is } => {
             notes.drained = is;
+            None
+        }
+        MemberNote::Kafka { address } => {
+            notes.kafka = address;
             None
         }
         MemberNote::Named => {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::apply::replace_row;
 use crate::codec::Codec;
+use crate::kafka::is_partition;
 use crate::machine::{CARRIED_TABLE, Machine, Stop, World};
 use crate::timers::{TIMER_TABLE, key_of};
 use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limits, record};
@@ -56,7 +57,8 @@ impl Machine {
             }
         }
         if *kind <= CONSUMER {
-            for (stream, name, consumer) in self.consumers().iter() {
+            // Plain topics stay in their cluster.
+            for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| !is_partition(stream)) {
                 let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
                 let pin = self.catalog.pin(stream, name);
                 if key.as_slice() > behind && !page.add(key, || PinnedConsumer { consumer, pin }.to_bytes()) {
@@ -127,7 +129,7 @@ impl Machine {
     pub(super) fn forget_void(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         self.sessions.forget_all();
         let consumers = self.consumers().clone();
-        for (stream, name, _) in consumers.iter() {
+        for (stream, name, _) in consumers.iter().filter(|(stream, ..)| !is_partition(stream)) {
             self.unpin(stream, name);
             // It was just there.
             let _ = self.consumers.remove(stream, name);

@@ -1,6 +1,7 @@
 //! Whether all that another cluster has comes here. What does not would be left behind with its clients.
 
 use client::Admin;
+use machine::kafka::is_partition;
 use machine::{AUDIT_STREAM, Catalog, ClusterId, TRANSFORM, Takeover, Version};
 
 /// Why this cluster cannot take over from that one, for people; that it gives no answer is an error.
@@ -33,7 +34,27 @@ pub(super) async fn missing(
             }
         }
     }
-    let streams = there.streams().await?.streams.into_iter();
+    let (partitions, streams): (Vec<_>, Vec<_>) = there
+        .streams()
+        .await?
+        .streams
+        .into_iter()
+        .partition(|stream| is_partition(&stream.name));
+    // A cluster without any may be of a release that cannot be asked for them.
+    if !partitions.is_empty()
+        && let Some(topic) = there
+            .topics()
+            .await?
+            .topics
+            .iter()
+            .find(|topic| !left_behind.contains(&topic.name))
+    {
+        let name = &topic.name;
+        return Ok(Some(format!(
+            "it has the plain topic {name}, and no migration brings those: copy it with Kafka's clients, and say --leave {name}"
+        )));
+    }
+    let streams = streams.into_iter();
     // One that nobody has written to has nothing that could be left behind.
     let streams = streams.filter(|stream| stream.end > 0 && !stream.name.ends_with(".changes"));
     // Who has asked a cluster for something is told there.

@@ -1,0 +1,61 @@
+//! Plain topics of Kafka's clients.
+
+use hyper::Method;
+
+use super::Admin;
+use crate::Error;
+use crate::http::{HttpRequest, Repeat, escape};
+use crate::wire::{TopicChanged, TopicList, TopicRequest};
+
+impl Admin {
+    /// All plain topics.
+    ///
+    /// # Errors
+    /// As [`Http::send`](crate::Http::send).
+    pub async fn topics(&self) -> Result<TopicList, Error> {
+        self.http.get_json("/v1/topics").await
+    }
+
+    /// Creates a topic.
+    ///
+    /// # Errors
+    /// As [`Http::send`](crate::Http::send).
+    pub async fn create_topic(&self, name: &str, asked: &TopicRequest) -> Result<TopicChanged, Error> {
+        self.change_topic(Method::POST, name, Some(asked)).await
+    }
+
+    /// Gives a topic more partitions, or other configs.
+    ///
+    /// # Errors
+    /// As [`Http::send`](crate::Http::send).
+    pub async fn alter_topic(&self, name: &str, asked: &TopicRequest) -> Result<TopicChanged, Error> {
+        self.change_topic(Method::PATCH, name, Some(asked)).await
+    }
+
+    /// Deletes a topic, with its records and the offsets in it.
+    ///
+    /// # Errors
+    /// As [`Http::send`](crate::Http::send).
+    pub async fn delete_topic(&self, name: &str) -> Result<TopicChanged, Error> {
+        self.change_topic(Method::DELETE, name, None).await
+    }
+
+    async fn change_topic(
+        &self,
+        method: Method,
+        name: &str,
+        asked: Option<&TopicRequest>,
+    ) -> Result<TopicChanged, Error> {
+        let body = asked
+            .map(serde_json::to_vec)
+            .transpose()
+            .map_err(|error| Error::Invalid(error.to_string()))?;
+        let request = HttpRequest::post(format!("/v1/topics/{}", escape(name)), body.unwrap_or_default());
+        let request = HttpRequest {
+            method,
+            repeat: Repeat::IfNotDone,
+            ..request.header("content-type", "application/json")
+        };
+        self.http.send(&request).await?.json()
+    }
+}

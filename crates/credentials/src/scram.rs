@@ -1,0 +1,129 @@
+//! The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677), with a token as the password.
+
+use std::num::NonZeroU32;
+
+use aws_lc_rs::{hmac, pbkdf2};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::hash;
+
+/// The least that clients take. A token has 256 bits of chance, and needs no more.
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
+
+/// What a server keeps of a password.
+#[derive(Clone, Copy)]
+pub struct Keys {
+    /// Checks the client's proof.
+    pub stored: [u8; 32],
+    /// Signs the server's answer.
+    pub server: [u8; 32],
+}
+
+impl Keys {
+    /// Those of a principal's token.
+    #[must_use]
+    pub fn of(principal: &str, token: &str) -> Keys {
+        Keys::salted(&salt_of(principal), token)
+    }
+
+    fn salted(salt: &[u8], password: &str) -> Keys {
+        let mut salted = [0; 32];
+        pbkdf2::derive(
+            pbkdf2::PBKDF2_HMAC_SHA256,
+            ITERATIONS,
+            salt,
+            password.as_bytes(),
+            &mut salted,
+        );
+        Keys {
+            stored: hash(&sign(&salted, "Client Key")),
+            server: sign(&salted, "Server Key"),
+        }
+    }
+}
+
+/// The salt is sent before it is known which token is meant, so all of a principal's have one. Nor does it tell who exists.
+fn salt_of(principal: &str) -> [u8; 32] {
+    hash(format!("seachange scram {principal}").as_bytes())
+}
+
+fn sign(key: &[u8], text: &str) -> [u8; 32] {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes());
+    tag.as_ref().try_into().unwrap_or_default()
+}
+
+/// An exchange between the client's first message and its last.
+pub struct Exchange {
+    /// Who the client says that it is.
+    pub principal: String,
+    /// The server's first message.
+    pub challenge: String,
+    /// The client's first message: its header, and the rest.
+    first: (String, String),
+    nonce: String,
+}
+
+impl Exchange {
+    /// Reads the client's first message; none where it is none, or asks for channel binding or to act for another.
+    #[must_use]
+    pub fn begin(message: &str, own_nonce: &str) -> Option<Exchange> {
+        Exchange::salted(message, own_nonce, |principal| salt_of(principal).into())
+    }
+
+    fn salted(message: &str, own_nonce: &str, salt: impl Fn(&str) -> Vec<u8>) -> Option<Exchange> {
+        let (acts_for, bare) = message.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
+        let mut fields = bare.split(',');
+        let name = fields.next()?.strip_prefix("n=")?;
+        let nonce = format!("{}{own_nonce}", fields.next()?.strip_prefix("r=")?);
+        let principal = name.replace("=2C", ",").replace("=3D", "=");
+        let challenge = format!("r={nonce},s={},i={ITERATIONS}", STANDARD.encode(salt(&principal)));
+        let first = (message.strip_suffix(bare)?.to_owned(), bare.to_owned());
+        (acts_for.is_empty() || acts_for.strip_prefix("a=") == Some(name)).then_some(Exchange {
+            principal,
+            challenge,
+            first,
+            nonce,
+        })
+    }
+
+    /// The server's last message, if the client's proves that it has the password of these keys.
+    #[must_use]
+    pub fn finish(&self, message: &str, keys: &Keys) -> Option<String> {
+        let (said, proof) = message.rsplit_once(",p=")?;
+        let nonce = said
+            .strip_prefix(&format!("c={},r=", STANDARD.encode(&self.first.0)))?
+            .split(',')
+            .next()?;
+        let signed = format!("{},{},{said}", self.first.1, self.challenge);
+        let mut key: [u8; 32] = STANDARD.decode(proof).ok()?.try_into().ok()?;
+        key.iter_mut()
+            .zip(sign(&keys.stored, &signed))
+            .for_each(|(byte, mask)| *byte ^= mask);
+        // Older releases of librdkafka put their own nonce in front once more.
+        let is_proven = nonce.ends_with(&self.nonce) && hash(&key) == keys.stored;
+        is_proven.then(|| format!("v={}", STANDARD.encode(sign(&keys.server, &signed))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_example_of_rfc_7677_signs_in_once_and_with_its_password_alone() {
+        let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
+        let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
+        let last = format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
+        let finish = |nonce, password| {
+            Exchange::salted("n,,n=user,r=rOprNGfwEbeRWgbNEkqO", nonce, |_| salt.clone())?
+                .finish(&last, &Keys::salted(&salt, password))
+        };
+        assert_eq!(
+            finish(nonce, "pencil").unwrap(),
+            "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
+        );
+        assert_eq!((finish(nonce, "pen"), finish("another", "pencil")), (None, None));
+        assert!(Exchange::begin("n,a=admin,n=user,r=x", "y").is_none());
+    }
+}

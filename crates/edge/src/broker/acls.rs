@@ -1,0 +1,250 @@
+//! DescribeAcls, CreateAcls and DeleteAcls: ACLs are grants. Those that are created here lie in a role of the principal's own.
+
+use kafka::limits::ELEMENTS_MAX;
+use kafka::messages::{
+    Acl, AclEntry, AclResource, CreateAcls, CreateAclsResponse, DeleteAcls, DeleteAclsResponse, DescribeAcls,
+    DescribeAclsResponse,
+};
+use machine::kafka::{Code, Refusal};
+use machine::{ANONYMOUS, Access, Body, ChangeAccess, Grant, Holder, Pattern, Right, Wish};
+
+use super::connection::Connection;
+
+/// In every field of a filter that is a number.
+const ANY: i8 = 1;
+/// Kinds of resources.
+const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
+const CLUSTER: i8 = 4;
+/// Kinds of patterns.
+const MATCH: i8 = 2;
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+/// Operations.
+const ALL: i8 = 2;
+const READ: i8 = 3;
+const WRITE: i8 = 4;
+const CREATE: i8 = 5;
+const DELETE: i8 = 6;
+const ALTER: i8 = 7;
+const DESCRIBE: i8 = 8;
+const DESCRIBE_CONFIGS: i8 = 10;
+const ALTER_CONFIGS: i8 = 11;
+const IDEMPOTENT_WRITE: i8 = 12;
+/// The only permission there is.
+const ALLOW: i8 = 3;
+
+/// The right that an operation on a kind of resource is. Several operations may be one right, which is then shown as all of them.
+const RIGHTS: [(i8, i8, Right); 9] = [
+    (TOPIC, READ, Right::Follow),
+    (TOPIC, WRITE, Right::Produce),
+    (TOPIC, CREATE, Right::Create),
+    (TOPIC, DELETE, Right::Manage),
+    (TOPIC, ALTER, Right::Manage),
+    (TOPIC, ALTER_CONFIGS, Right::Manage),
+    (GROUP, READ, Right::Consume),
+    (CLUSTER, ALTER, Right::Administer),
+    (CLUSTER, DESCRIBE, Right::See),
+];
+
+/// A grant that somebody has by a role, as an ACL.
+struct Held {
+    acl: Acl,
+    to: Holder,
+    role: String,
+    grant: Grant,
+}
+
+impl Connection {
+    async fn held(&self) -> Result<Vec<Held>, Refusal> {
+        self.require(&Wish::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        Ok(all_held(&self.broker.fresh().await?.cluster.access))
+    }
+
+    pub(super) async fn describe_acls(&self, request: DescribeAcls) -> DescribeAclsResponse {
+        let held = self.held().await;
+        let found = held.iter().flatten().filter(|held| matches(&request.filter, &held.acl));
+        let resources = found
+            .map(|held| (held.acl.resource.clone(), vec![held.acl.entry.clone()]))
+            .collect();
+        DescribeAclsResponse {
+            throttle_ms: 0,
+            outcome: held.into(),
+            resources,
+        }
+    }
+
+    pub(super) async fn create_acls(&self, request: CreateAcls) -> CreateAclsResponse {
+        let mut response = CreateAclsResponse::default();
+        for acl in &request.acls {
+            response.outcomes.push(self.allow(acl).await.into());
+        }
+        response
+    }
+
+    async fn allow(&self, acl: &Acl) -> Result<(), Refusal> {
+        self.require(&Wish::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        let (to, grants) = grants_of(acl).map_err(|why| Code::INVALID_REQUEST.because(why))?;
+        for grant in grants {
+            self.control(Body::ChangeAccess(ChangeAccess::Allow { to: to.clone(), grant }))
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn delete_acls(&self, request: DeleteAcls) -> DeleteAclsResponse {
+        let (mut held, mut response) = (self.held().await, DeleteAclsResponse::default());
+        for filter in &request.filters {
+            let found = held.as_mut().map(|held| {
+                held.extract_if(.., |held| matches(filter, &held.acl))
+                    .collect::<Vec<_>>()
+            });
+            let (mut found, mut deleted) = (found.map_err(|refusal| refusal.clone()), Vec::new());
+            for Held { acl, to, role, grant } in found.as_mut().map(std::mem::take).unwrap_or_default() {
+                let done = match role == to.own_role() {
+                    true => {
+                        self.control(Body::ChangeAccess(ChangeAccess::Disallow { to, grant }))
+                            .await
+                    }
+                    false => Err(Code::POLICY_VIOLATION
+                        .because(format!("it comes with a role: seachange role take {role} {to}"))),
+                };
+                deleted.push((done.into(), acl));
+            }
+            response.filters.push((found.into(), deleted));
+        }
+        response
+    }
+}
+
+fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'static str> {
+    if entry.permission != ALLOW || entry.host.as_deref() != Some("*") {
+        return Err("grants only allow, and from every host: use ALLOW and the host *");
+    }
+    let to = match entry
+        .principal
+        .as_deref()
+        .and_then(|principal| principal.split_once(':'))
+    {
+        Some(("User", "ANONYMOUS")) => Holder::from(ANONYMOUS),
+        Some(("User", name)) if name != "*" => Holder::Principal { name: name.to_owned() },
+        Some(("Group", name)) => Holder::Group { name: name.to_owned() },
+        _ => return Err("name one principal as User:NAME, or a group as Group:NAME"),
+    };
+    let name = resource.name.as_deref().unwrap_or_default();
+    let names = match resource.pattern {
+        LITERAL if name == "*" || !name.ends_with('*') => Pattern::read(name),
+        PREFIXED if !name.is_empty() => Pattern::read(&format!("{name}*")),
+        _ => None,
+    };
+    let names = names.ok_or("a resource is LITERAL or PREFIXED, with a name of A-Z a-z 0-9 . _ -")?;
+    if matches!(entry.operation, DESCRIBE | DESCRIBE_CONFIGS | IDEMPOTENT_WRITE) {
+        return Ok((to, vec![Grant::all(Right::See)]));
+    }
+    let application = names
+        .text()
+        .strip_suffix(machine::kafka::COMMANDS)
+        .and_then(Pattern::read);
+    let rights = RIGHTS
+        .iter()
+        .filter(|(kind, operation, _)| *kind == resource.kind && [ALL, *operation].contains(&entry.operation));
+    let grants = rights.map(|&(kind, _, right)| match (kind, right, application.clone()) {
+        (_, Right::Produce, Some(of)) => Grant {
+            of,
+            ..Grant::all(Right::Send)
+        },
+        (TOPIC, ..) => Grant {
+            of: names.clone(),
+            ..Grant::all(right)
+        },
+        (GROUP, ..) => Grant {
+            what: names.clone(),
+            ..Grant::all(right)
+        },
+        _ => Grant::all(right),
+    });
+    let grants = super::distinct(grants.collect());
+    if grants.is_empty() {
+        Err("no grant stands for that operation on that kind of resource")
+    } else {
+        Ok((to, grants))
+    }
+}
+
+fn all_held(access: &Access) -> Vec<Held> {
+    let given = access
+        .given
+        .iter()
+        .flat_map(|(to, roles)| roles.iter().map(move |role| (to, role)));
+    let granted = given.flat_map(|(to, role)| {
+        access
+            .role(role)
+            .into_iter()
+            .flatten()
+            .map(move |grant| (to, role, grant))
+    });
+    let held = granted.flat_map(|(to, role, grant)| {
+        acls_of(to, &grant).into_iter().map(move |acl| Held {
+            acl,
+            to: to.clone(),
+            role: role.clone(),
+            grant: grant.clone(),
+        })
+    });
+    held.take(ELEMENTS_MAX).collect()
+}
+
+/// None for a grant that no ACL can say.
+fn acls_of(to: &Holder, grant: &Grant) -> Vec<Acl> {
+    let (of, what) = (grant.of.text(), grant.what.text());
+    let (right, names) = match grant.right {
+        Right::Send if what == "*" && !of.ends_with('*') => {
+            (Right::Produce, format!("{of}{}", machine::kafka::COMMANDS))
+        }
+        Right::Consume => (grant.right, what.to_owned()),
+        Right::See | Right::Administer => (grant.right, "kafka-cluster".to_owned()),
+        right => (right, of.to_owned()),
+    };
+    let prefix = names.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+    let (name, pattern) = prefix.map_or((names.as_str(), LITERAL), |prefix| (prefix, PREFIXED));
+    let principal = match to {
+        Holder::Principal { name } if name == ANONYMOUS => "User:ANONYMOUS".to_owned(),
+        Holder::Principal { name } => format!("User:{name}"),
+        Holder::Group { name } => format!("Group:{name}"),
+    };
+    let acls = RIGHTS
+        .iter()
+        .filter(|(.., known)| *known == right)
+        .map(|&(kind, operation, _)| Acl {
+            resource: AclResource {
+                kind,
+                name: Some(name.to_owned()),
+                pattern,
+            },
+            entry: AclEntry {
+                principal: Some(principal.clone()),
+                host: Some("*".to_owned()),
+                operation,
+                permission: ALLOW,
+            },
+        });
+    acls.collect()
+}
+
+fn matches(filter: &Acl, Acl { resource, entry }: &Acl) -> bool {
+    let number = |wanted: i8, found: i8| wanted == ANY || wanted == found;
+    let text = |wanted: &Option<String>, found: &Option<String>| wanted.is_none() || wanted == found;
+    let name = resource.name.as_deref().unwrap_or_default();
+    let is_named = match (filter.resource.pattern, filter.resource.name.as_deref()) {
+        (MATCH, Some(wanted)) if resource.pattern == PREFIXED => wanted.starts_with(name),
+        (MATCH, wanted) => name == "*" || wanted.is_none_or(|wanted| wanted == name),
+        (pattern, _) => number(pattern, resource.pattern) && text(&filter.resource.name, &resource.name),
+    };
+    is_named
+        && number(filter.resource.kind, resource.kind)
+        && text(&filter.entry.principal, &entry.principal)
+        && text(&filter.entry.host, &entry.host)
+        // What was allowed as ALL is kept by its parts, and must be found under that name again.
+        && (filter.entry.operation == ALL || number(filter.entry.operation, entry.operation))
+        && number(filter.entry.permission, entry.permission)
+}

@@ -1,0 +1,229 @@
+//! The clocks of consumer groups. Who belongs to a group is in the log; when each member was heard is known here alone, so a new
+//! coordinator grants everybody a full timeout.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::{Moment, timeout};
+use machine::Term;
+use machine::kafka::{Answer, Code, Group, GroupStep, Operation, Phase, Refusal, Request, group_wish};
+use parking_lot::Mutex;
+
+use super::Broker;
+use super::connection::Connection;
+use super::packer::answered;
+
+/// How often the clocks are looked at.
+const TICK: Duration = Duration::from_millis(100);
+/// How long the first member of a group waits for others.
+const GATHERING: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Coordinator(Mutex<Watched>);
+
+#[derive(Default)]
+struct Watched {
+    /// In which this node coordinates, and has caught up with the log.
+    term: Option<Term>,
+    groups: BTreeMap<String, Clocks>,
+}
+
+#[derive(Default)]
+struct Clocks {
+    /// The group's generation and phase, and since when they are so.
+    stage: (u32, Phase),
+    since: Moment,
+    heard: BTreeMap<String, Moment>,
+}
+
+impl Clocks {
+    /// What is due in a group.
+    fn due(&mut self, group: &Group, now: Moment) -> Option<GroupStep> {
+        if self.stage != (group.generation, group.phase) {
+            (self.stage, self.since) = ((group.generation, group.phase), now);
+        }
+        let ms = |ms: u32| Duration::from_millis(ms.into());
+        self.heard.retain(|id, _| group.members.contains_key(id));
+        let silent = group
+            .members
+            .iter()
+            .filter(|(id, member)| now - *self.heard.entry((*id).clone()).or_insert(now) > ms(member.session_ms));
+        let members: Vec<String> = silent.map(|(id, _)| id.clone()).collect();
+        let is_late = group
+            .members
+            .values()
+            .all(|member| now - self.since > ms(member.rebalance_ms));
+        let settle = GroupStep::Settle {
+            generation: group.generation,
+        };
+        match group.phase {
+            _ if !members.is_empty() => Some(GroupStep::Evict { members }),
+            Phase::Gathering => (now - self.since >= GATHERING).then_some(settle),
+            Phase::Joining => is_late.then_some(settle),
+            Phase::Assigning => is_late.then(|| GroupStep::Evict {
+                members: vec![group.leader.clone()],
+            }),
+            Phase::Empty | Phase::Stable => None,
+        }
+    }
+}
+
+pub(super) async fn run(broker: Arc<Broker>) {
+    while broker
+        .stopping
+        .unless_said(broker.environment.sleep(TICK))
+        .await
+        .is_some()
+    {
+        if broker.coordinate().await.is_err() {
+            continue;
+        }
+        let mut queued = Vec::new();
+        for operation in broker.due() {
+            queued.push(
+                broker
+                    .packer
+                    .queue(Request {
+                        caller: None,
+                        operation,
+                    })
+                    .await,
+            );
+        }
+        for queued in queued {
+            // What was not done is due again.
+            let _ = answered(queued).await;
+        }
+    }
+}
+
+/// Trouble with the log, as a code on which members look for their coordinator again and stay in their group.
+pub(super) fn as_coordinator(refusal: Refusal) -> Refusal {
+    match refusal.code {
+        Code::NOT_LEADER_OR_FOLLOWER => Code::NOT_COORDINATOR.into(),
+        Code::REQUEST_TIMED_OUT | Code::KAFKA_STORAGE_ERROR => Code::COORDINATOR_NOT_AVAILABLE.into(),
+        _ => refusal,
+    }
+}
+
+impl Broker {
+    /// Whether this node coordinates. One that begins to first catches up: it must not turn away a member that it has yet to hear of.
+    pub(super) async fn coordinate(&self) -> Result<(), Refusal> {
+        if !self.leads() {
+            *self.coordinator.0.lock() = Watched::default();
+            return Err(Code::NOT_COORDINATOR.into());
+        }
+        let term = Some(self.cluster.status().term);
+        if self.coordinator.0.lock().term != term {
+            self.fresh().await.map_err(as_coordinator)?;
+            *self.coordinator.0.lock() = Watched {
+                term,
+                groups: BTreeMap::new(),
+            };
+        }
+        Ok(())
+    }
+
+    fn due(&self) -> Vec<Operation> {
+        let (groups, watched) = (self.topics.state().1.groups, &mut self.coordinator.0.lock().groups);
+        let now = self.environment.clock.now();
+        watched.retain(|name, _| groups.get(name).is_some_and(|group| !group.members.is_empty()));
+        let due = groups
+            .iter()
+            .filter(|(_, group)| !group.members.is_empty())
+            .filter_map(|(name, group)| {
+                let step = watched.entry(name.clone()).or_default().due(group, now)?;
+                Some(Operation::Group {
+                    group: name.clone(),
+                    step,
+                })
+            });
+        due.collect()
+    }
+
+    pub(super) fn hear(&self, group: &str, member: &str) {
+        let mut watched = self.coordinator.0.lock();
+        if let Some(heard) = watched
+            .groups
+            .get_mut(group)
+            .and_then(|clocks| clocks.heard.get_mut(member))
+        {
+            *heard = self.environment.clock.now();
+        }
+    }
+
+    /// Waits until `look` finds something in a member's group. The member counts as heard meanwhile.
+    pub(super) async fn watch<T>(
+        &self,
+        name: &str,
+        member: &str,
+        look: impl Fn(&Group) -> Result<Option<T>, Code>,
+    ) -> Result<T, Refusal> {
+        loop {
+            self.coordinate().await?;
+            self.hear(name, member);
+            let (applied, state) = self.topics.state();
+            if let Some(found) = look(state.groups.get(name).ok_or(Code::UNKNOWN_MEMBER_ID)?)? {
+                return Ok(found);
+            }
+            let _ = timeout(&self.environment, TICK, self.cluster.applied(applied.next())).await;
+            // Under load, entries come far more often than a group changes.
+            self.environment.sleep(TICK / 20).await;
+        }
+    }
+}
+
+impl Connection {
+    pub(super) fn require_group(&self, group: &str) -> Result<(), Refusal> {
+        self.require(&group_wish(group), Code::GROUP_AUTHORIZATION_FAILED)
+    }
+
+    /// Brings a step of a group into the log.
+    pub(super) async fn step(&self, group: &str, step: GroupStep) -> Answer {
+        self.require_group(group)?;
+        let operation = Operation::Group {
+            group: group.to_owned(),
+            step,
+        };
+        self.broker
+            .packer
+            .ask(self.request(operation))
+            .await
+            .map_err(as_coordinator)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::kafka::Member;
+
+    use super::*;
+
+    #[test]
+    fn timeouts_count_from_when_a_coordinator_first_sees_a_group() {
+        let evict = Some(GroupStep::Evict {
+            members: vec!["a".into()],
+        });
+        let settle = Some(GroupStep::Settle { generation: 0 });
+        for (phase, ms, due) in [
+            (Phase::Stable, 9001, evict.clone()),
+            (Phase::Gathering, 500, settle.clone()),
+            (Phase::Joining, 3001, settle),
+            (Phase::Assigning, 3001, evict),
+        ] {
+            let (mut group, mut clocks) = (Group::default(), Clocks::default());
+            (group.phase, group.leader) = (phase, "a".into());
+            group.members.insert(
+                "a".into(),
+                Member {
+                    session_ms: 9000,
+                    rebalance_ms: 3000,
+                    ..Member::default()
+                },
+            );
+            let found = [0, ms - 1, ms].map(|ms| clocks.due(&group, Moment(Duration::from_millis(1_000_000 + ms))));
+            assert_eq!(found, [None, None, due]);
+        }
+    }
+}

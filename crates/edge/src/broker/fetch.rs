@@ -1,0 +1,256 @@
+//! Fetch, at any node. A node has only what is committed, so `read_committed` gets the same.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use environment::timeout;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use kafka::batch;
+use kafka::limits::FETCH_BYTES_MAX;
+use kafka::messages::{Fetch, FetchResponse, FetchedPartition};
+use machine::kafka::{Code, Record, Refusal, Source};
+use machine::{EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, ReadError};
+
+use super::connection::{Connection, find};
+use super::fetch_session::Followed;
+use super::metadata::{id_of, members};
+use super::{Broker, add};
+use crate::limits::{FOLLOW_PAUSE, READY_LAG_MAX};
+
+/// One look at all partitions of a fetch.
+#[derive(Default)]
+struct Round {
+    partitions: Vec<FetchedPartition>,
+    bytes: usize,
+    /// Streams with their ends, which a long poll waits to grow.
+    ends: Vec<(String, Offset)>,
+    /// Compacted partitions grow in no stream.
+    has_compacted: bool,
+}
+
+impl Round {
+    fn has(&self, code: Code) -> bool {
+        self.partitions.iter().any(|partition| partition.code == code)
+    }
+}
+
+impl Connection {
+    pub(super) async fn fetch(&mut self, request: Fetch) -> FetchResponse {
+        let new_id = (self.broker.environment.chance.next_u64() >> 33) as i32 | 1;
+        if let Err(code) = self.fetches.update(&request, new_id) {
+            return FetchResponse {
+                code,
+                ..Default::default()
+            };
+        }
+        let mut session = std::mem::take(&mut self.fetches);
+        let mut response = FetchResponse {
+            session: session.id,
+            ..Default::default()
+        };
+        let followed = session.in_turn();
+        let fetched = self.long_poll(&request, &followed).await;
+        for (followed, fetched) in followed.into_iter().zip(fetched) {
+            let is_quiet = fetched.code == Code::NONE && fetched.batches.is_empty() && fetched.preferred_replica < 0;
+            let extent = (fetched.start, fetched.end);
+            if followed.told.replace(extent) != Some(extent) || !is_quiet {
+                add(&mut response.topics, &followed.topic, fetched);
+            }
+        }
+        self.fetches = session;
+        response
+    }
+
+    async fn long_poll(&self, request: &Fetch, followed: &[&mut Followed]) -> Vec<FetchedPartition> {
+        let Broker {
+            environment,
+            cluster,
+            topics,
+            limits,
+            ..
+        } = &*self.broker;
+        let wait = Duration::from_millis(request.wait_ms_max.try_into().unwrap_or(0));
+        let deadline = environment.clock.now() + wait.min(limits.request_time_max);
+        let bytes_max = usize::try_from(request.bytes_max).unwrap_or(0).min(FETCH_BYTES_MAX);
+        let nearer = self.broker.nearer(&request.rack);
+        loop {
+            let applied = topics.state().0;
+            let round = self.round(followed, bytes_max, nearer).await;
+            let now = environment.clock.now();
+            let has_failed = round.partitions.iter().any(|partition| partition.code != Code::NONE);
+            if has_failed || nearer.is_some() || now >= deadline || round.bytes as i64 >= request.bytes_min.into() {
+                // That there is nothing is said only by a node that is not behind, nor cut off.
+                let says_no = round.bytes == 0
+                    || round.has(Code::OFFSET_OUT_OF_RANGE)
+                    || round.has(Code::UNKNOWN_TOPIC_OR_PARTITION);
+                if !says_no {
+                    return round.partitions;
+                }
+                return match self.broker.fresh().await {
+                    Ok(_) => self.round(followed, bytes_max, nearer).await.partitions,
+                    Err(refusal) => followed.iter().map(|followed| failed(followed, &refusal)).collect(),
+                };
+            }
+            let mut news: FuturesUnordered<_> = round
+                .ends
+                .into_iter()
+                .map(|(stream, end)| cluster.events_beyond(stream, end))
+                .collect();
+            if round.has_compacted || news.is_empty() {
+                news.push(cluster.applied(applied.next()));
+            }
+            let grown = async {
+                news.next().await;
+                // What is too little is not read again for each entry; nor does this spin on a node that has stopped.
+                if round.bytes > 0 {
+                    environment.sleep(FOLLOW_PAUSE).await;
+                } else if topics.state().0 == applied {
+                    environment.sleep(crate::limits::TICK_MIN).await;
+                }
+            };
+            let _ = timeout(environment, deadline - now, grown).await;
+        }
+    }
+
+    async fn round(&self, followed: &[&mut Followed], bytes_max: usize, nearer: Option<NodeId>) -> Round {
+        let mut round = Round::default();
+        for followed in followed {
+            let fetched = self.partition(followed, bytes_max, nearer, &mut round).await;
+            round
+                .partitions
+                .push(fetched.unwrap_or_else(|refusal| failed(followed, &refusal)));
+        }
+        round
+    }
+
+    async fn partition(
+        &self,
+        followed: &Followed,
+        bytes_max: usize,
+        nearer: Option<NodeId>,
+        round: &mut Round,
+    ) -> Result<FetchedPartition, Refusal> {
+        let (broker, asked) = (&self.broker, &followed.asked);
+        let catalog = broker.cluster.catalog();
+        let (source, stream) = find(&catalog, &followed.topic, asked.partition)?;
+        self.require(&source.to_read(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+        let extent = broker.topics.extent(&stream);
+        let from = u64::try_from(asked.offset).ok().map(Offset);
+        let from = from
+            .filter(|from| (extent.start..=extent.end).contains(from))
+            .ok_or(Code::OFFSET_OUT_OF_RANGE)?;
+        let left = bytes_max.saturating_sub(round.bytes);
+        let mut batches = Bytes::new();
+        if nearer.is_none() && from < extent.end && (round.bytes == 0 || left > 0) {
+            let room = left.min(asked.bytes_max.try_into().unwrap_or(0));
+            batches = broker.batches(source, stream.clone(), from, room.max(1)).await?;
+            let bytes = batches.len();
+            // Only the first batch of a response may pass the limits (KIP-74).
+            if round.bytes > 0 && bytes > room {
+                batches.clear();
+            }
+            round.bytes += bytes;
+        }
+        // Looked at again: no record may lie behind the end that is told.
+        let end = broker.topics.extent(&stream).end.0 as i64;
+        round.has_compacted |= matches!(source, Source::Plain(topic) if topic.is_compacted());
+        round.ends.push((stream, extent.end));
+        let (partition, start) = (asked.partition, extent.start.0 as i64);
+        Ok(FetchedPartition {
+            partition,
+            start,
+            end,
+            stable_end: end,
+            preferred_replica: id_of(nearer),
+            batches,
+            ..Default::default()
+        })
+    }
+}
+
+fn failed(followed: &Followed, refusal: &Refusal) -> FetchedPartition {
+    FetchedPartition {
+        partition: followed.asked.partition,
+        code: refusal.code,
+        ..Default::default()
+    }
+}
+
+impl Broker {
+    /// A member in the client's zone that follows closely, where the leader stands in another (KIP-392).
+    fn nearer(&self, rack: &str) -> Option<NodeId> {
+        let catalog = self.cluster.catalog();
+        if rack.is_empty() || catalog.member_notes(self.node).zone == rack || !self.leads() {
+            return None;
+        }
+        let (status, silent) = (self.cluster.status(), self.topics.silent());
+        let follows = |node: &NodeId| {
+            let matched = status
+                .members
+                .iter()
+                .find(|member| member.node == *node)
+                .and_then(|member| member.matched);
+            !silent.contains(node) && matched.is_some_and(|matched| matched.0 + READY_LAG_MAX >= status.committed.0)
+        };
+        members(&catalog)
+            .filter(|(_, notes)| notes.zone == rack && !notes.drained)
+            .map(|(node, _)| node)
+            .find(follows)
+    }
+
+    /// Record batches from the one that holds `from` on.
+    pub(super) async fn batches(
+        &self,
+        source: Source<'_>,
+        stream: String,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<Bytes, Refusal> {
+        let fetched = match source {
+            Source::Stream {
+                version: version @ Some(_),
+                ..
+            } => {
+                let page = self.cluster.events(stream, from, bytes_max / 2 + 1, version).await;
+                page.map(|page| Fetched::Records(page.events.into_iter().map(record_of).collect()))
+            }
+            // Here and above, half: a page of single records ends behind its limit, and should fit all the same.
+            Source::Plain(topic) if topic.is_compacted() => self.topics.fetch(stream, from, bytes_max / 2).await,
+            Source::Plain(_) | Source::Stream { .. } | Source::Commands { .. } => {
+                self.topics.fetch(stream, from, bytes_max).await
+            }
+        };
+        match fetched {
+            Ok(Fetched::Batches(batches)) => Ok(batches),
+            Ok(Fetched::Records(records)) => {
+                let fit = records.partition_point(|(offset, _)| offset.0 - records[0].0.0 <= i32::MAX as u64);
+                Ok(batch::encode(&records[..fit], None))
+            }
+            Err(ReadError::EventsTrimmed { .. }) => Err(Code::OFFSET_OUT_OF_RANGE.into()),
+            Err(ReadError::EventVersionUnserved { .. }) => Err(Code::UNSUPPORTED_FOR_MESSAGE_FORMAT.into()),
+            Err(_) => Err(Code::KAFKA_STORAGE_ERROR.into()),
+        }
+    }
+}
+
+fn record_of(
+    Event {
+        offset,
+        time,
+        key,
+        value,
+        version,
+    }: Event,
+) -> (Offset, Record) {
+    let header = (version != EVENT_VERSION_FIRST).then(|| ("version".into(), Some(version.to_string().into())));
+    (
+        offset,
+        Record {
+            time,
+            key,
+            value: Some(value),
+            headers: header.into_iter().collect(),
+        },
+    )
+}

@@ -1,0 +1,205 @@
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: what a member of a group does.
+
+use bytes::Bytes;
+use kafka::Header;
+use kafka::limits::SESSION_MS;
+use kafka::messages::{
+    Heartbeat, HeartbeatResponse, JoinGroup, JoinGroupResponse, JoinedMember, LeaveGroup, LeaveGroupResponse,
+    SyncGroup, SyncGroupResponse,
+};
+use machine::kafka::{Code, Group, GroupStep, Identity, Member, Phase, Refusal};
+use machine::limits::NAME_BYTES_MAX;
+
+use super::connection::Connection;
+
+/// Member ids that a connection may have been offered and not used yet.
+const OFFERED_MAX: usize = 16;
+
+pub(super) fn identity(id: String, instance: Option<String>, generation: i32) -> Identity {
+    Identity {
+        id,
+        instance,
+        generation: generation as u32,
+    }
+}
+
+impl Connection {
+    pub(super) async fn join_group(&mut self, header: &Header, mut request: JoinGroup) -> JoinGroupResponse {
+        let asked_as = request.member.clone();
+        self.join(header, &mut request)
+            .await
+            .unwrap_or_else(|Refusal { code, .. }| {
+                let member = if code == Code::MEMBER_ID_REQUIRED {
+                    request.member
+                } else {
+                    asked_as
+                };
+                JoinGroupResponse {
+                    code,
+                    member,
+                    ..Default::default()
+                }
+            })
+    }
+
+    async fn join(&mut self, header: &Header, request: &mut JoinGroup) -> Result<JoinGroupResponse, Refusal> {
+        self.require_group(&request.group)?;
+        self.broker.coordinate().await?;
+        if !SESSION_MS.contains(&request.session_ms) {
+            return Err(Code::INVALID_SESSION_TIMEOUT.into());
+        }
+        let client = &header.client[..header.client.floor_char_boundary(NAME_BYTES_MAX)];
+        let is_new = request.member.is_empty() || self.offered.contains(&request.member);
+        self.offered.retain(|offered| *offered != request.member);
+        if request.member.is_empty() {
+            request.member = format!("{client}-{:016x}", self.broker.environment.chance.next_u64());
+            // It joins with an id that it knows, so that a lost response leaves no second member behind (KIP-394).
+            if header.version >= 4 && request.instance.is_none() {
+                self.offered.push_front(request.member.clone());
+                self.offered.truncate(OFFERED_MAX);
+                return Err(Code::MEMBER_ID_REQUIRED.into());
+            }
+        }
+        let member = Member {
+            instance: request.instance.clone(),
+            client: client.to_owned(),
+            host: format!("/{}", self.guest.host),
+            session_ms: request.session_ms,
+            rebalance_ms: request.rebalance_ms.try_into().unwrap_or(request.session_ms),
+            protocols: std::mem::take(&mut request.protocols),
+            ..Member::default()
+        };
+        let (id, protocol_type) = (&request.member, request.protocol_type.clone());
+        let join = GroupStep::Join {
+            id: id.clone(),
+            is_new,
+            protocol_type,
+            member,
+        };
+        loop {
+            let generation = self.step(&request.group, join.clone()).await?;
+            let has_begun = |group: &Group| {
+                group.member(id, &request.instance)?;
+                let has_begun = u64::from(group.generation) >= generation;
+                Ok(has_begun.then(|| (!group.is_joining()).then(|| joined(group, id))))
+            };
+            // None: the next rebalance has begun already, and the member joins that.
+            if let Some(response) = self.broker.watch(&request.group, id, has_begun).await? {
+                return Ok(response);
+            }
+        }
+    }
+
+    pub(super) async fn sync_group(&self, request: SyncGroup) -> SyncGroupResponse {
+        let assignment = self.sync(request).await;
+        SyncGroupResponse {
+            throttle_ms: 0,
+            code: Code::of(&assignment),
+            assignment: assignment.unwrap_or_default(),
+        }
+    }
+
+    async fn sync(&self, request: SyncGroup) -> Result<Bytes, Refusal> {
+        self.require_group(&request.group)?;
+        let who = identity(request.member, request.instance, request.generation);
+        let assigns = |group: &Group| Ok(Some(group.phase == Phase::Assigning && group.leader == who.id));
+        if self.broker.watch(&request.group, &who.id, assigns).await? {
+            let assignments = request.assignments.into_iter().collect();
+            self.step(
+                &request.group,
+                GroupStep::Assign {
+                    by: who.clone(),
+                    assignments,
+                },
+            )
+            .await?;
+        }
+        let assigned = |group: &Group| {
+            let member = settled(group, &who)?;
+            Ok((group.phase == Phase::Stable).then(|| member.assignment.clone()))
+        };
+        self.broker.watch(&request.group, &who.id, assigned).await
+    }
+
+    pub(super) async fn heartbeat(&self, request: Heartbeat) -> HeartbeatResponse {
+        let who = identity(request.member, request.instance, request.generation);
+        let heard = async {
+            self.require_group(&request.group)?;
+            // A coordinator that is cut off must send its members on, before the next one gives them up.
+            self.broker.fresh().await.map_err(super::coordinator::as_coordinator)?;
+            self.broker
+                .watch(&request.group, &who.id, |group| settled(group, &who).map(|_| Some(())))
+                .await
+        };
+        HeartbeatResponse {
+            throttle_ms: 0,
+            code: Code::of(&heard.await),
+        }
+    }
+
+    pub(super) async fn leave_group(&self, request: LeaveGroup) -> LeaveGroupResponse {
+        let mut response = LeaveGroupResponse::default();
+        if request.members.is_empty() {
+            response.code = Code::of(
+                &self
+                    .step(
+                        &request.group,
+                        GroupStep::Leave {
+                            id: request.member,
+                            instance: None,
+                        },
+                    )
+                    .await,
+            );
+        }
+        for leaving in request.members {
+            let leave = GroupStep::Leave {
+                id: leaving.member.clone(),
+                instance: leaving.instance.clone(),
+            };
+            match Code::of(&self.step(&request.group, leave).await) {
+                code @ (Code::NONE | Code::UNKNOWN_MEMBER_ID | Code::FENCED_INSTANCE_ID) => {
+                    response.members.push((leaving, code))
+                }
+                code => {
+                    return LeaveGroupResponse {
+                        code,
+                        ..Default::default()
+                    };
+                }
+            }
+        }
+        response
+    }
+}
+
+/// A member that has no need to join again.
+fn settled<'g>(group: &'g Group, who: &Identity) -> Result<&'g Member, Code> {
+    let member = group.current(who)?;
+    if group.is_joining() {
+        Err(Code::REBALANCE_IN_PROGRESS)
+    } else {
+        Ok(member)
+    }
+}
+
+/// The leader alone is told of the others.
+fn joined(group: &Group, id: &str) -> JoinGroupResponse {
+    let members = group
+        .members
+        .iter()
+        .filter(|_| id == group.leader)
+        .map(|(id, member)| JoinedMember {
+            member: id.clone(),
+            instance: member.instance.clone(),
+            subscription: member.subscription(&group.protocol).cloned().unwrap_or_default(),
+        });
+    JoinGroupResponse {
+        generation: group.generation as i32,
+        protocol: group.protocol.clone(),
+        leader: group.leader.clone(),
+        member: id.to_owned(),
+        members: members.collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,159 @@
+//! OffsetCommit, OffsetFetch and OffsetDelete. A group's offset in a partition is the named consumer of that stream.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka::limits::OFFSET_METADATA_BYTES_MAX;
+use kafka::messages::{
+    ByTopic, GroupOffset, OffsetCommit, OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse, OffsetFetch,
+    OffsetFetchResponse, Subscription,
+};
+use kafka::{Reader, Wire};
+use machine::kafka::{Code, Committed, GroupStep, Identity, Refusal};
+use machine::{Catalog, Consumers, Offset};
+
+use super::connection::{Connection, find};
+use super::coordinator::as_coordinator;
+use super::membership::identity;
+use super::{add, each};
+
+/// A partition, and the offset and metadata that it is to have; or why it cannot.
+type Wanted = (u32, Result<(Option<Offset>, String), Code>);
+
+impl Connection {
+    pub(super) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
+        let by = (request.generation >= 0).then(|| identity(request.member, request.instance, request.generation));
+        let wanted = each(request.topics, |_, commit| {
+            match commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
+                true => (
+                    commit.partition,
+                    Ok((commit.offset.try_into().ok().map(Offset), commit.metadata)),
+                ),
+                false => (commit.partition, Err(Code::OFFSET_METADATA_TOO_LARGE)),
+            }
+        });
+        OffsetCommitResponse {
+            throttle_ms: 0,
+            topics: self.commit(&request.group, by, wanted).await,
+        }
+    }
+
+    pub(super) async fn offset_delete(&self, request: OffsetDelete) -> OffsetDeleteResponse {
+        let subscribed = match self.subscribed(&request.group).await {
+            Ok(subscribed) => subscribed,
+            Err(Refusal { code, .. }) => {
+                return OffsetDeleteResponse {
+                    code,
+                    ..Default::default()
+                };
+            }
+        };
+        let wanted = each(request.topics, |topic, partition| match subscribed.contains(topic) {
+            true => (partition, Err(Code::GROUP_SUBSCRIBED_TO_TOPIC)),
+            false => (partition, Ok((None, String::new()))),
+        });
+        OffsetDeleteResponse {
+            topics: self.commit(&request.group, None, wanted).await,
+            ..Default::default()
+        }
+    }
+
+    /// The topics that the members of a group read.
+    async fn subscribed(&self, name: &str) -> Result<BTreeSet<String>, Refusal> {
+        self.require_group(name)?;
+        self.broker.coordinate().await?;
+        let group = self.broker.group(name).ok_or(Code::GROUP_ID_NOT_FOUND)?;
+        let mut topics = BTreeSet::new();
+        for (_, bytes) in group.members.values().flat_map(|member| &member.protocols) {
+            let subscription = Subscription::read(&mut Reader::new(bytes.clone()), 0).ok();
+            topics.extend(
+                subscription
+                    .filter(|_| group.protocol_type == "consumer")
+                    .ok_or(Code::NON_EMPTY_GROUP)?
+                    .topics,
+            );
+        }
+        Ok(topics)
+    }
+
+    /// Those that can be go into the log as one.
+    async fn commit(&self, group: &str, by: Option<Identity>, wanted: ByTopic<Wanted>) -> ByTopic<(u32, Code)> {
+        let may = self.require_group(group).and(self.broker.coordinate().await);
+        let (catalog, mut offsets) = (self.broker.cluster.catalog(), Vec::new());
+        let checked = each(wanted, |topic, (partition, wanted)| {
+            let checked = may.clone().and_then(|()| {
+                self.require(
+                    &find(&catalog, topic, partition)?.0.to_commit(group),
+                    Code::TOPIC_AUTHORIZATION_FAILED,
+                )?;
+                let (offset, metadata) = wanted?;
+                offsets.push(Committed {
+                    topic: topic.to_owned(),
+                    partition,
+                    offset,
+                    metadata,
+                });
+                Ok(())
+            });
+            (partition, Code::of(&checked))
+        });
+        if offsets.is_empty() {
+            return checked;
+        }
+        if let Some(by) = &by {
+            self.broker.hear(group, &by.id);
+        }
+        let done = Code::of(&self.step(group, GroupStep::Commit { by, offsets }).await);
+        each(checked, |_, (partition, code)| {
+            (partition, if code == Code::NONE { done } else { code })
+        })
+    }
+
+    /// Whoever sees the cluster sees where its consumers stand; what they have noted beside that is for the group's own.
+    pub(super) async fn offset_fetch(&self, request: OffsetFetch) -> OffsetFetchResponse {
+        let (broker, name) = (&self.broker, &request.group);
+        let code = Code::of(&broker.fresh().await.map_err(as_coordinator));
+        let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
+        let group = broker.group(name).filter(|_| {
+            broker
+                .doorkeeper
+                .may_still(&self.guest, &machine::kafka::group_wish(name))
+        });
+        let mut metadata: BTreeMap<_, _> = group.map(|group| group.metadata.clone()).unwrap_or_default();
+        let asked = request
+            .topics
+            .unwrap_or_else(|| committed_in(&catalog, &consumers, name));
+        let topics = each(asked, |topic, partition| {
+            let stream = find(&catalog, topic, partition)
+                .map(|(_, stream)| stream)
+                .unwrap_or_default();
+            let offset = consumers
+                .get(&stream, name)
+                .filter(|_| code == Code::NONE)
+                .map_or(-1, |consumer| consumer.offset.0 as i64);
+            GroupOffset {
+                partition,
+                offset,
+                metadata: metadata.remove(&stream).unwrap_or_default(),
+                code,
+                ..Default::default()
+            }
+        });
+        OffsetFetchResponse {
+            throttle_ms: 0,
+            topics,
+            code,
+        }
+    }
+}
+
+/// The partitions in which a group has an offset.
+fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
+    let mut topics = ByTopic::new();
+    for (stream, _) in consumers.named(group) {
+        let (topic, partition) = catalog
+            .partition_of(stream)
+            .map_or((stream, 0), |(topic, partition)| (&topic.name, partition));
+        add(&mut topics, topic, partition);
+    }
+    topics
+}

@@ -1,0 +1,117 @@
+//! ListOffsets and OffsetForLeaderEpoch: places in a partition.
+
+use environment::Moment;
+use kafka::batch::Batch;
+use kafka::messages::{
+    EpochEnd, ListOffsets, ListOffsetsResponse, ListedOffset, OffsetForLeaderEpoch, OffsetForLeaderEpochResponse,
+    OffsetQuery,
+};
+use machine::kafka::{Code, Refusal, Source};
+use machine::{Catalog, Offset, TimeMs};
+
+use super::connection::{Connection, find};
+use super::{Broker, add, each, flat};
+
+/// In the place of a timestamp.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+/// Bytes read at once in the search for a timestamp.
+const SEARCH_BYTES: usize = 64 << 10;
+
+impl Connection {
+    pub(super) async fn list_offsets(&self, request: ListOffsets) -> ListOffsetsResponse {
+        let (fresh, mut response) = (self.broker.fresh().await, ListOffsetsResponse::default());
+        let deadline = self.broker.environment.clock.now() + self.broker.limits.request_time_max;
+        for (topic, query) in flat(&request.topics) {
+            let found = async { self.list_offset(&*fresh.clone()?, topic, query, deadline).await }.await;
+            let (code, (offset, time_ms)) = (Code::of(&found), found.unwrap_or((-1, -1)));
+            add(
+                &mut response.topics,
+                topic,
+                ListedOffset {
+                    partition: query.partition,
+                    code,
+                    time_ms,
+                    offset,
+                    ..Default::default()
+                },
+            );
+        }
+        response
+    }
+
+    /// An offset and its timestamp; -1 for what there is not.
+    async fn list_offset(
+        &self,
+        catalog: &Catalog,
+        topic: &str,
+        query: &OffsetQuery,
+        deadline: Moment,
+    ) -> Result<(i64, i64), Refusal> {
+        let (source, stream) = find(catalog, topic, query.partition)?;
+        let extent = self.broker.topics.extent(&stream);
+        match query.time_ms {
+            LATEST => Ok((extent.end.0 as i64, -1)),
+            EARLIEST => Ok((extent.start.0 as i64, -1)),
+            time_ms @ 0.. => {
+                self.require(&source.to_read(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+                let found = self
+                    .broker
+                    .first_since(source, &stream, TimeMs(time_ms as u64), deadline)
+                    .await?;
+                Ok(found.map_or((-1, -1), |(offset, time)| (offset.0 as i64, time.0 as i64)))
+            }
+            _ => Err(Code::UNSUPPORTED_VERSION.into()),
+        }
+    }
+
+    /// Nothing that was served is ever truncated, so every epoch reaches to the end.
+    pub(super) async fn offset_for_leader_epoch(&self, request: OffsetForLeaderEpoch) -> OffsetForLeaderEpochResponse {
+        let fresh = self.broker.fresh().await;
+        let topics = each(request.topics, |topic, query| {
+            let stream = fresh
+                .clone()
+                .and_then(|catalog| Ok(find(&catalog, topic, query.partition)?.1));
+            let end = stream
+                .as_ref()
+                .map_or(-1, |stream| self.broker.topics.extent(stream).end.0 as i64);
+            EpochEnd {
+                code: Code::of(&stream),
+                partition: query.partition,
+                epoch: query.epoch,
+                end,
+            }
+        });
+        OffsetForLeaderEpochResponse { throttle_ms: 0, topics }
+    }
+}
+
+impl Broker {
+    async fn first_since(
+        &self,
+        source: Source<'_>,
+        stream: &str,
+        since: TimeMs,
+        deadline: Moment,
+    ) -> Result<Option<(Offset, TimeMs)>, Refusal> {
+        let (mut from, end) = (self.topics.near(stream, since), self.topics.extent(stream).end);
+        while from < end {
+            if self.environment.clock.now() > deadline {
+                return Err(Code::REQUEST_TIMED_OUT.into());
+            }
+            let mut batches = self.batches(source, stream.to_owned(), from, SEARCH_BYTES).await?;
+            if batches.is_empty() {
+                break;
+            }
+            while !batches.is_empty() {
+                for (offset, time) in Batch::take(&mut batches)?.times()? {
+                    if offset >= from && time >= since {
+                        return Ok(Some((offset, time)));
+                    }
+                    from = from.max(Offset(offset.0 + 1));
+                }
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,217 @@
+//! Produce and InitProducerId. Batches are checked here, so that none comes into the log that a consumer could not read.
+
+use bytes::Bytes;
+use kafka::Header;
+use kafka::batch::Batch;
+use kafka::limits::COMMANDS_MAX;
+use kafka::messages::{self, InitProducerId, InitProducerIdResponse, Outcome, ProduceResponse, Produced};
+use machine::kafka::{Answer, Code, Config, Load, Operation, Produce, Record, Refusal, Sequenced, Source, Topic};
+use machine::{Body, Decision, Right, TimeMs, Wish};
+
+use super::connection::{Connection, Response, find};
+use super::coordinator::as_coordinator;
+use super::packer::{Queued, answered};
+use super::{add, flat};
+
+/// Of the errors on which every client gives up at once, this one comes nearest.
+pub(super) fn no_transactions() -> Refusal {
+    Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        .because("transactions are not supported: leave transactional.id out; idempotent producers work")
+}
+
+impl Connection {
+    /// Queues the batches; the response waits until they are committed and applied, with `acks=1` too.
+    pub(super) async fn produce(&self, header: Header, request: messages::Produce) -> Response {
+        let clock = &self.broker.environment.clock;
+        let (mut queued, deadline) = (Vec::new(), clock.now() + self.broker.limits.hold_max);
+        for (topic, (partition, batch)) in flat(&request.topics) {
+            if !queued.is_empty() {
+                // Unpacking takes a while, and others want this thread.
+                let_others_run().await;
+            }
+            let mut produced = Produced {
+                partition: *partition,
+                ..Default::default()
+            };
+            let answer = match request.acks {
+                _ if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) => Err(no_transactions()),
+                _ if clock.now() > deadline => Err(Code::REQUEST_TIMED_OUT.into()),
+                -1..=1 => self.queue(topic, batch.clone(), &mut produced).await,
+                _ => Err(Code::INVALID_REQUIRED_ACKS.into()),
+            };
+            add(&mut queued, topic, (produced, answer));
+        }
+        let is_answered = request.acks != 0;
+        Box::pin(async move {
+            let mut response = ProduceResponse::default();
+            for (topic, partitions) in queued {
+                for (produced, queued) in partitions {
+                    let answer = answered(queued).await;
+                    let base = answer.as_ref().map_or(-1, |base| *base as i64);
+                    let Outcome { code, message } = answer.into();
+                    if code != Code::NONE && !is_answered {
+                        // The only way to have it look for the leader again.
+                        return Err(format!("a batch with acks=0 was refused with error {}", code.0));
+                    }
+                    add(
+                        &mut response.topics,
+                        &topic,
+                        Produced {
+                            code,
+                            base,
+                            message,
+                            ..produced
+                        },
+                    );
+                }
+            }
+            Ok(if is_answered {
+                header.answer(&response)
+            } else {
+                Vec::new()
+            })
+        })
+    }
+
+    async fn queue(&self, name: &str, batch: Bytes, produced: &mut Produced) -> Queued {
+        let (broker, partition) = (&self.broker, produced.partition);
+        let catalog = broker.cluster.catalog();
+        let (source, stream) = find(&catalog, name, partition)?;
+        let (topic, wish, is_looked_into) = match source {
+            Source::Plain(topic) => (topic, Wish::with(Right::Produce, name), topic.is_compacted()),
+            Source::Commands { application } => (&Topic::default(), Wish::with(Right::Send, application), true),
+            Source::Stream { .. } => {
+                let why = format!("{name} is written by its application alone: send commands to APP.commands.in");
+                return Err(Code::INVALID_TOPIC_EXCEPTION.because(why));
+            }
+        };
+        self.require(&wish, Code::TOPIC_AUTHORIZATION_FAILED)?;
+        let now = TimeMs(broker.environment.clock.wall_ms());
+        let Checked {
+            sequenced,
+            load,
+            is_append_time,
+        } = check(batch, topic, is_looked_into, now)?;
+        if let (Source::Commands { .. }, Load::Records { records }) = (source, &load) {
+            if records.len() > COMMANDS_MAX {
+                return Err(Code::MESSAGE_TOO_LARGE.because(format!("a batch holds {COMMANDS_MAX} commands at most")));
+            }
+            // Each command counts as a request.
+            let share = broker
+                .doorkeeper
+                .shares
+                .ask(&self.guest, (records.len() - 1, 0), &catalog)
+                .await;
+            share.map_err(|refusal| Code::REQUEST_TIMED_OUT.because(refusal.0.detail))?;
+        }
+        produced.start = broker.topics.extent(&stream).start.0 as i64;
+        produced.append_time_ms = if is_append_time { now.0 as i64 } else { -1 };
+        let produce = Produce {
+            topic: name.to_owned(),
+            partition,
+            sequenced,
+            load,
+        };
+        broker.packer.queue(self.request(Operation::Produce { produce })).await
+    }
+
+    pub(super) async fn init_producer_id(&self, request: InitProducerId) -> InitProducerIdResponse {
+        let id = match request.transactional_id {
+            Some(id) if !id.is_empty() => Err(no_transactions()),
+            Some(_) | None => self.new_producer().await.map_err(as_coordinator),
+        };
+        InitProducerIdResponse {
+            code: Code::of(&id),
+            producer: id.map_or(-1, |id| id as i64),
+            ..Default::default()
+        }
+    }
+
+    /// Clients ask any node for this.
+    async fn new_producer(&self) -> Answer {
+        if !self.broker.doorkeeper.may_still(&self.guest, &Wish::to(Right::Send)) {
+            self.require(&Wish::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        }
+        let leader = self
+            .broker
+            .cluster
+            .status()
+            .leader
+            .ok_or(Code::COORDINATOR_NOT_AVAILABLE)?;
+        match self
+            .broker
+            .propose(Body::Kafka(vec![self.request(Operation::NewProducer)]), leader)
+            .await?
+        {
+            Decision::Answered(mut answers) if answers.len() == 1 => answers.remove(0),
+            _ => Err(Code::COORDINATOR_NOT_AVAILABLE.into()),
+        }
+    }
+}
+
+async fn let_others_run() {
+    let mut has_waited = false;
+    std::future::poll_fn(|context| match std::mem::replace(&mut has_waited, true) {
+        true => std::task::Poll::Ready(()),
+        false => {
+            context.waker().wake_by_ref();
+            std::task::Poll::Pending
+        }
+    })
+    .await;
+}
+
+/// A batch as it goes into the log.
+struct Checked {
+    sequenced: Option<Sequenced>,
+    load: Load,
+    is_append_time: bool,
+}
+
+fn check(mut bytes: Bytes, topic: &Topic, is_looked_into: bool, now: TimeMs) -> Result<Checked, Refusal> {
+    if let Some(most) = topic
+        .number(Config::BATCH_BYTES)
+        .filter(|most| bytes.len() as u64 > *most)
+    {
+        let why = format!(
+            "the batch has {} bytes, and the topic's max.message.bytes is {most}",
+            bytes.len()
+        );
+        return Err(Code::MESSAGE_TOO_LARGE.because(why));
+    }
+    let batch = Batch::take(&mut bytes)?;
+    if !bytes.is_empty() {
+        return Err(Code::INVALID_RECORD.because("a request has one batch for each partition"));
+    }
+    // Records without a timestamp get one, or retention would take them for ancient.
+    let created = batch
+        .check()?
+        .filter(|_| topic.text(Config::TIMESTAMP_TYPE) == Config::TIMESTAMP_TYPE.default);
+    let (latest, is_append_time) = (created.unwrap_or(now), created.is_none());
+    let ahead_ms = latest.0.saturating_sub(now.0);
+    if let Some(most) = topic.number(Config::AHEAD_MS).filter(|most| ahead_ms > *most) {
+        let why = format!(
+            "a timestamp lies {ahead_ms} ms ahead of the node's clock, and {} is {most}",
+            Config::AHEAD_MS.name
+        );
+        return Err(Code::INVALID_TIMESTAMP.because(why));
+    }
+    let stamped = |(_, record): (_, Record)| Record {
+        time: if is_append_time { now } else { record.time },
+        ..record
+    };
+    let load = match is_looked_into {
+        true => Load::Records {
+            records: batch.records()?.into_iter().map(stamped).collect(),
+        },
+        false => Load::Batch {
+            count: batch.count(),
+            bytes: batch.stamped(latest, is_append_time),
+        },
+    };
+    Ok(Checked {
+        sequenced: batch.sequenced(),
+        load,
+        is_append_time,
+    })
+}

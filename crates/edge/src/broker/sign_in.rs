@@ -1,0 +1,59 @@
+//! SaslHandshake and SaslAuthenticate. A client signs in again on the same connection before its token expires (KIP-368).
+
+use kafka::Header;
+use kafka::messages::{SaslAuthenticate, SaslAuthenticateResponse, SaslHandshake, SaslHandshakeResponse};
+use machine::kafka::{Code, Refusal};
+
+use super::connection::Connection;
+use crate::entrance::{MECHANISMS, SaslStep};
+
+/// The longest lifetime that a client is told. Some set a timer that cannot count to a month.
+const LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+
+impl Connection {
+    pub(super) fn sasl_handshake(&mut self, header: &Header, request: &SaslHandshake) -> SaslHandshakeResponse {
+        let offered = || MECHANISMS.into_iter().filter(|(_, sasl)| sasl.is_safe_on(&self.shown));
+        self.sasl = offered()
+            .find(|(name, _)| *name == request.mechanism)
+            .map(|(_, sasl)| sasl);
+        let code = match self.sasl {
+            // Its messages would come without the protocol's frames.
+            _ if header.version == 0 => Code::UNSUPPORTED_VERSION,
+            Some(_) => Code::NONE,
+            None => Code::UNSUPPORTED_SASL_MECHANISM,
+        };
+        self.is_refused = code != Code::NONE;
+        SaslHandshakeResponse {
+            code,
+            mechanisms: offered().map(|(name, _)| name.to_owned()).collect(),
+        }
+    }
+
+    pub(super) async fn sasl_authenticate(&mut self, request: &SaslAuthenticate) -> SaslAuthenticateResponse {
+        // Clients do not try again, so a token that was just made must be known here. Without a leader, what is known has to do.
+        let _ = self.broker.fresh().await;
+        let answer = self.sasl_step(&request.bytes);
+        self.is_refused = answer.is_err();
+        let now_ms = self.broker.environment.clock.wall_ms();
+        let expires = self.guest.expires.filter(|_| self.sasl.is_none());
+        SaslAuthenticateResponse {
+            bytes: answer.clone().unwrap_or_default().into(),
+            outcome: answer.into(),
+            lifetime_ms: expires.map_or(0, |expires| {
+                expires.0.saturating_sub(now_ms).clamp(1, LIFETIME_MS_MAX) as i64
+            }),
+        }
+    }
+
+    fn sasl_step(&mut self, message: &[u8]) -> Result<String, Refusal> {
+        let expected = self.sasl.take().ok_or(Code::ILLEGAL_SASL_STATE)?;
+        let step = self.broker.doorkeeper.sasl(&self.shown, expected, message);
+        let (step, answer) = step.map_err(|refusal| Code::SASL_AUTHENTICATION_FAILED.because(refusal.0.detail))?;
+        match step {
+            SaslStep::Next(next) => self.sasl = Some(next),
+            // From now on the connection counts among this one's.
+            SaslStep::Known(guest) => (self.guest, self.shown.held) = (guest, Default::default()),
+        }
+        Ok(answer)
+    }
+}

@@ -1,0 +1,138 @@
+//! CreateTopics, CreatePartitions, DeleteTopics and DeleteRecords. Every member has every partition, whatever replicas are asked for.
+
+use std::collections::BTreeMap;
+
+use kafka::messages::{
+    CreatePartitions, CreatePartitionsResponse, CreateTopics, CreateTopicsResponse, DeleteRecords,
+    DeleteRecordsResponse, DeleteTopics, DeleteTopicsResponse, Trimmed,
+};
+use machine::kafka::{ChangeTopic, Code, Refusal, TopicStep};
+use machine::{Body, Decision, Index, Offset, Setting};
+
+use super::connection::{Connection, find};
+use super::{add, flat};
+
+/// Why a control entry was not done, in the protocol's codes.
+pub(super) fn refusal(decision: Decision) -> Refusal {
+    let Decision::Refused { code, reason } = decision else {
+        return Code::INVALID_REQUEST.because(crate::codes::unexpected(&decision).0.detail);
+    };
+    let code = match code {
+        "topic_exists" => Code::TOPIC_ALREADY_EXISTS,
+        "topic_invalid" => Code::INVALID_TOPIC_EXCEPTION,
+        "topic_config_invalid" => Code::INVALID_CONFIG,
+        "topic_partitions_invalid" => Code::INVALID_PARTITIONS,
+        "unknown_topic" | "unknown_stream" => Code::UNKNOWN_TOPIC_OR_PARTITION,
+        "offset_past_end" => Code::OFFSET_OUT_OF_RANGE,
+        "permission_denied" => Code::CLUSTER_AUTHORIZATION_FAILED,
+        _ => Code::POLICY_VIOLATION,
+    };
+    code.because(reason)
+}
+
+impl Connection {
+    /// Brings a control entry into the log in the client's name, so that the audit tells of it.
+    pub(super) async fn control(&self, body: Body) -> Result<(), Refusal> {
+        let leader = self.broker.cluster.status().leader.ok_or(Code::REQUEST_TIMED_OUT)?;
+        match self
+            .broker
+            .propose(body.asked_by(self.guest.asker.clone()), leader)
+            .await?
+        {
+            Decision::Done { .. } => Ok(()),
+            other => Err(refusal(other)),
+        }
+    }
+
+    pub(super) async fn change_topic(&self, name: &str, step: TopicStep, validate_only: bool) -> Result<(), Refusal> {
+        let change = ChangeTopic {
+            topic: name.to_owned(),
+            step,
+        };
+        self.require(&change.wish(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+        change
+            .outcome(&*self.broker.fresh().await?, Index(0))
+            .map_err(refusal)?;
+        if validate_only {
+            Ok(())
+        } else {
+            self.control(Body::ChangeTopic(change)).await
+        }
+    }
+
+    pub(super) async fn create_topics(&self, request: CreateTopics) -> CreateTopicsResponse {
+        let usual = self
+            .broker
+            .cluster
+            .catalog()
+            .setting(Setting::TopicAutoPartitions)
+            .unwrap_or(0)
+            .max(1);
+        let mut response = CreateTopicsResponse::default();
+        for topic in request.topics {
+            let partitions = match (topic.partitions, topic.assignments.len()) {
+                (-1, 0) => usual as u32,
+                (-1, assigned) => assigned as u32,
+                (count, _) => count.try_into().unwrap_or(0),
+            };
+            let create = TopicStep::Create {
+                partitions,
+                configs: topic.configs.into_iter().collect(),
+            };
+            let done = self.change_topic(&topic.name, create, request.validate_only).await;
+            response.topics.push((topic.name, done.into()));
+        }
+        response
+    }
+
+    pub(super) async fn create_partitions(&self, request: CreatePartitions) -> CreatePartitionsResponse {
+        let mut response = CreatePartitionsResponse::default();
+        for topic in request.topics {
+            let grow = TopicStep::Alter {
+                partitions: Some(topic.count.try_into().unwrap_or(0)),
+                configs: BTreeMap::new(),
+            };
+            let done = self.change_topic(&topic.name, grow, request.validate_only).await;
+            response.topics.push((topic.name, done.into()));
+        }
+        response
+    }
+
+    pub(super) async fn delete_topics(&self, request: DeleteTopics) -> DeleteTopicsResponse {
+        let mut response = DeleteTopicsResponse::default();
+        for topic in request.topics {
+            let code = Code::of(&self.change_topic(&topic, TopicStep::Delete, false).await);
+            response.topics.push((topic, code));
+        }
+        response
+    }
+
+    pub(super) async fn delete_records(&self, request: DeleteRecords) -> DeleteRecordsResponse {
+        let mut response = DeleteRecordsResponse::default();
+        for (topic, &(partition, before)) in flat(&request.topics) {
+            let start = self.trim(topic, partition, before).await;
+            add(
+                &mut response.topics,
+                topic,
+                Trimmed {
+                    partition,
+                    code: Code::of(&start),
+                    start: start.map_or(-1, |start| start.0 as i64),
+                },
+            );
+        }
+        response
+    }
+
+    /// Gives where the partition begins then. -1 stands for its end.
+    async fn trim(&self, topic: &str, partition: u32, before: i64) -> Result<Offset, Refusal> {
+        let (_, stream) = find(&*self.broker.fresh().await?, topic, partition)?;
+        let before = match before {
+            -1 => self.broker.topics.extent(&stream).end,
+            before => Offset(before.try_into().map_err(|_| Code::OFFSET_OUT_OF_RANGE)?),
+        };
+        self.change_topic(topic, TopicStep::Trim { partition, before }, false)
+            .await?;
+        Ok(self.broker.topics.extent(&stream).start)
+    }
+}

@@ -1,0 +1,96 @@
+//! Signing in by SASL, as Kafka's clients do. The password is a token.
+
+use credentials::scram::{Exchange, Keys};
+use machine::{Caller, TimeMs};
+
+use super::{BEARER, Cause, Doorkeeper, Guest, Shown, holder_of};
+use crate::codes::Refusal;
+
+/// The mechanisms by name.
+pub(crate) const MECHANISMS: [(&str, Sasl); 3] = [
+    ("PLAIN", Sasl::Plain),
+    ("SCRAM-SHA-256", Sasl::ScramFirst),
+    ("OAUTHBEARER", Sasl::Bearer),
+];
+
+/// Which message comes next.
+pub(crate) enum Sasl {
+    /// RFC 4616.
+    Plain,
+    /// RFC 7628.
+    Bearer,
+    ScramFirst,
+    ScramLast(Exchange),
+}
+
+impl Sasl {
+    /// A token itself goes over TLS only, unless it stays on this machine.
+    pub fn is_safe_on(&self, shown: &Shown) -> bool {
+        !matches!(self, Sasl::Plain | Sasl::Bearer) || shown.is_secure || shown.peer.ip().to_canonical().is_loopback()
+    }
+}
+
+/// What came of a message.
+pub(crate) enum SaslStep {
+    Next(Sasl),
+    Known(Guest),
+}
+
+impl Doorkeeper {
+    /// Takes a client's message, and gives the server's.
+    pub fn sasl(&self, shown: &Shown, expected: Sasl, message: &[u8]) -> Result<(SaslStep, String), Refusal> {
+        let step = self.sasl_step(shown, expected, &String::from_utf8_lossy(message));
+        step.map_err(|cause| self.turn_away(shown, &cause))
+    }
+
+    fn sasl_step(&self, shown: &Shown, expected: Sasl, message: &str) -> Result<(SaslStep, String), Cause> {
+        let now = TimeMs(self.environment.clock.wall_ms());
+        let malformed = || "the message is none of its SASL mechanism".to_owned();
+        let by_token = |token: Option<&str>| {
+            self.by_authorization(shown, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
+        };
+        let ((caller, expires), answer) = match expected {
+            // The token says who it is, whatever the user name does.
+            Sasl::Plain => (by_token(message.splitn(3, '\0').nth(2))?, String::new()),
+            Sasl::Bearer => {
+                let token = message
+                    .split('\u{1}')
+                    .find_map(|pair| pair.strip_prefix("auth=")?.split(' ').next_back());
+                (by_token(token)?, String::new())
+            }
+            Sasl::ScramFirst => {
+                let nonce: String = (0..3)
+                    .map(|_| format!("{:016x}", self.environment.chance.next_u64()))
+                    .collect();
+                let exchange = Exchange::begin(message, &nonce).ok_or_else(malformed)?;
+                let challenge = exchange.challenge.clone();
+                return Ok((SaslStep::Next(Sasl::ScramLast(exchange)), challenge));
+            }
+            Sasl::ScramLast(exchange) => {
+                let catalog = self.cluster.catalog();
+                let mut tokens = catalog
+                    .cluster
+                    .access
+                    .tokens
+                    .iter()
+                    .filter(|(_, token)| token.principal == exchange.principal);
+                let proven = tokens.find_map(|(id, token)| {
+                    let keys = Keys {
+                        stored: token.scram.stored.0,
+                        server: token.scram.server.0,
+                    };
+                    Some((id, token, exchange.finish(message, &keys)?))
+                });
+                // The name is not told: somebody may have given the token as that.
+                let (id, token, answer) =
+                    proven.ok_or("the SCRAM password is no token of the principal that the user name names")?;
+                let (caller, expires) = holder_of(*id, token, now)?;
+                ((Some(caller), expires), answer)
+            }
+        };
+        match caller.as_ref().and_then(Caller::trouble) {
+            Some(trouble) => Err(trouble),
+            None => Ok((SaslStep::Known(shown.guest(caller, expires)), answer)),
+        }
+    }
+}

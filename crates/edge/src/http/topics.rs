@@ -1,0 +1,127 @@
+//! `/v1/topics`: plain topics of Kafka's clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::{Code, TopicChanged, TopicList, TopicRecord, TopicRequest};
+use machine::Body;
+use machine::kafka::{ChangeTopic, TopicStep};
+
+use super::body::{self, Media};
+use super::extract::UrlPath;
+use super::problems::{ANY, WRITE, problems};
+use super::{Api, parse};
+use crate::codes::Refusal;
+use crate::forward::Forward;
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+
+problems!(ListProblems: ANY, &[Code::Unavailable]);
+problems!(Problems: WRITE, &[Code::ChangeRefused]);
+
+/// All plain topics
+///
+/// Their records are written and read over Kafka's protocol.
+#[utoipa::path(
+    get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
+    responses((status = 200, description = "By name.", body = TopicList), ListProblems),
+)]
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, Refusal> {
+    let ((index, catalog), streams) = (api.decided_catalog().await?, api.cluster.streams());
+    let topics = catalog.topics.values().map(|topic| TopicRecord {
+        name: topic.name.clone(),
+        partitions: topic.streams().collect(),
+        bytes: topic
+            .streams()
+            .filter_map(|stream| streams.get(&stream))
+            .map(|stream| stream.bytes)
+            .sum(),
+        configs: topic.configs.clone(),
+    });
+    Ok(Json(TopicList {
+        index: index.0,
+        topics: topics.collect(),
+    }))
+}
+
+/// Create a topic
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}", tag = "streams", operation_id = "create_topic",
+    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
+    request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"partitions": 6})),
+    responses((status = 200, description = "The entry.", body = TopicChanged), Problems),
+)]
+pub(super) async fn create(
+    State(api): State<Arc<Api>>,
+    UrlPath(topic): UrlPath<String>,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let (request, asked) = read(&api, request).await?;
+    let step = TopicStep::Create {
+        partitions: asked.partitions.unwrap_or(1),
+        configs: configs(asked),
+    };
+    change(&api, request, ChangeTopic { topic, step }).await
+}
+
+/// Give a topic more partitions, or other configs
+#[utoipa::path(
+    patch, path = "/v1/topics/{topic}", tag = "streams", operation_id = "alter_topic",
+    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
+    request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"configs": {"retention.ms": "-1"}})),
+    responses((status = 200, description = "The entry.", body = TopicChanged), Problems),
+)]
+pub(super) async fn alter(
+    State(api): State<Arc<Api>>,
+    UrlPath(topic): UrlPath<String>,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let (request, asked) = read(&api, request).await?;
+    let step = TopicStep::Alter {
+        partitions: asked.partitions,
+        configs: configs(asked),
+    };
+    change(&api, request, ChangeTopic { topic, step }).await
+}
+
+/// Delete a topic, with its records and the offsets in it
+#[utoipa::path(
+    delete, path = "/v1/topics/{topic}", tag = "streams", operation_id = "delete_topic",
+    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
+    responses((status = 200, description = "The entry.", body = TopicChanged), Problems),
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<Api>>,
+    UrlPath(topic): UrlPath<String>,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let (request, step) = (
+        api.take(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?,
+        TopicStep::Delete,
+    );
+    change(&api, request, ChangeTopic { topic, step }).await
+}
+
+async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), Refusal> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?;
+    let asked = parse(&request.body, "{\"partitions\", \"configs\"}")?;
+    Ok((request, asked))
+}
+
+fn configs(asked: TopicRequest) -> BTreeMap<String, Option<String>> {
+    asked
+        .configs
+        .into_iter()
+        .map(|(name, value)| (name, Some(value).filter(|value| !value.is_empty())))
+        .collect()
+}
+
+async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Response, Refusal> {
+    api.done(request, Body::ChangeTopic(change), false, |index| TopicChanged {
+        index: index.0,
+    })
+    .await
+}

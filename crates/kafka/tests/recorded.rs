@@ -1,0 +1,50 @@
+//! Requests as real clients send them; `testing/kafka/record.py` makes the files.
+
+use bytes::{Buf, Bytes};
+use kafka::batch::Batch;
+use kafka::{APIS, Error, Header, Reader, Request};
+
+#[test]
+fn what_each_client_sends_is_read_to_its_last_byte() {
+    for client in ["confluent-kafka", "java", "kafka-python", "kafkajs", "kcat"] {
+        let mut frames =
+            Bytes::from(std::fs::read(format!("{}/tests/frames/{client}.bin", env!("CARGO_MANIFEST_DIR"))).unwrap());
+        let mut values = Vec::new();
+        while let Ok(length) = frames.try_get_u32() {
+            let mut reader = Reader::new(frames.split_to(length as usize));
+            let header = Header::read(&mut reader).unwrap();
+            let request = match Request::read(&header, &mut reader) {
+                // A client begins with the newest ApiVersions that it knows.
+                Err(Error::Unsupported(18, _)) => continue,
+                request => request.unwrap(),
+            };
+            let mut again = Vec::new();
+            request.write(&mut again, header.version);
+            assert_eq!(
+                10 + header.client.len() + again.len(),
+                length as usize,
+                "{client}: {request:?}"
+            );
+            if let Request::Produce(mut produce) = request {
+                let records = Batch::take(&mut produce.topics[0].1[0].1).unwrap().records().unwrap();
+                values.extend(records.into_iter().filter_map(|(_, record)| record.value));
+            }
+        }
+        assert_eq!(values, ["value".repeat(100)], "{client}");
+    }
+}
+
+#[test]
+fn the_manual_names_every_api_with_its_versions() {
+    for api in APIS {
+        let versions = if api.min == api.max {
+            api.min.to_string()
+        } else {
+            format!("{}–{}", api.min, api.max)
+        };
+        assert!(
+            include_str!("../../../docs/kafka.md").contains(&format!(" {} {versions}", api.name)),
+            "{api:?}"
+        );
+    }
+}

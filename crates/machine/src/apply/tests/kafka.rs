@@ -1,0 +1,290 @@
+//! Topics, producers, commands as records, and compaction.
+
+use super::Run;
+use crate::kafka::*;
+use crate::limits::*;
+use crate::{Body, Caller, Decision, Level, Machine, Offset, TimeMs};
+
+impl Run {
+    /// With a topic `t` of two partitions.
+    pub(super) fn with_topic(configs: &[(&str, &str)]) -> Run {
+        let mut run = Run::at(Level(2));
+        assert_eq!(run.create("t", 2, configs), "done");
+        run
+    }
+
+    pub(super) fn create(&mut self, name: &str, partitions: u32, configs: &[(&str, &str)]) -> &'static str {
+        let configs = configs
+            .iter()
+            .map(|(name, value)| (name.to_string(), Some(value.to_string())))
+            .collect();
+        self.topic(name, TopicStep::Create { partitions, configs })
+    }
+
+    pub(super) fn topic(&mut self, name: &str, step: TopicStep) -> &'static str {
+        match self.control(Body::ChangeTopic(ChangeTopic {
+            topic: name.into(),
+            step,
+        })) {
+            Decision::Refused { code, .. } => code,
+            _ => "done",
+        }
+    }
+
+    pub(super) fn ask_as(&mut self, name: &str, operation: Operation) -> Result<u64, Code> {
+        let caller = Some(Caller::named(name));
+        match self.control(Body::Kafka(vec![Request { caller, operation }])) {
+            Decision::Answered(mut answers) => answers.remove(0).map_err(|refusal| refusal.code),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    pub(super) fn operate(&mut self, operation: Operation) -> Result<u64, Code> {
+        self.ask_as("bob", operation)
+    }
+
+    /// Starts again from what was saved, lets time pass, and does what the leader would.
+    pub(super) fn clean_after(&mut self, ms: u64) {
+        self.machine.save(&mut self.rows);
+        let loaded = Machine::load(&self.rows).unwrap();
+        assert_eq!(
+            (loaded.kafka(), loaded.catalog()),
+            (self.machine.kafka(), self.machine.catalog())
+        );
+        assert_eq!(loaded.consumers(), self.machine.consumers());
+        (self.machine, self.time) = (loaded, self.time + ms);
+        while let Some(step) = self
+            .machine
+            .kafka()
+            .cleaning(self.machine.catalog(), TimeMs(self.time), "")
+        {
+            self.control(Body::CleanTopics(step));
+        }
+    }
+
+    fn offsets_kept(&self) -> Vec<u64> {
+        let stream = self.machine.catalog().topics["t"].stream(0);
+        records(&self.rows, &stream, Offset(0), 1 << 20)
+            .unwrap()
+            .iter()
+            .map(|(offset, _)| offset.0)
+            .collect()
+    }
+}
+
+/// Two records for `t`.
+fn batch(producer: u64, epoch: u16, first: u32) -> Operation {
+    let (sequenced, load) = (
+        Some(Sequenced { producer, epoch, first }),
+        Load::Batch {
+            count: 2,
+            bytes: "".into(),
+        },
+    );
+    Operation::Produce {
+        produce: Produce {
+            topic: "t".into(),
+            partition: 0,
+            sequenced,
+            load,
+        },
+    }
+}
+
+/// Each as `key=value`, or a key alone for a tombstone.
+fn keyed(topic: &str, sequenced: Option<Sequenced>, records: &[&str]) -> Operation {
+    let records = records.iter().map(|record| {
+        let mut parts = record.split('=').map(|part| part.to_owned().into());
+        Record {
+            key: parts.next(),
+            value: parts.next(),
+            ..Record::default()
+        }
+    });
+    let load = Load::Records {
+        records: records.collect(),
+    };
+    Operation::Produce {
+        produce: Produce {
+            topic: topic.into(),
+            partition: 0,
+            sequenced,
+            load,
+        },
+    }
+}
+
+#[test]
+fn a_retry_gets_its_first_offset_and_a_gap_is_refused() {
+    let mut run = Run::with_topic(&[]);
+    let (id, gap) = (
+        run.operate(Operation::NewProducer).unwrap(),
+        Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER),
+    );
+    assert_eq!(run.operate(batch(id, 0, 2)), gap, "the second has overtaken the first");
+    let firsts = (0..=PRODUCER_BATCHES_KEPT as u32).map(|number| number * 2);
+    for first in firsts.clone().chain(firsts.skip(1)) {
+        assert_eq!(run.operate(batch(id, 0, first)), Ok(first.into()));
+        run.clean_after(PRODUCER_IDLE_MS_MAX / 10);
+    }
+    for (epoch, first) in [(0, 0), (0, 14), (1, 12)] {
+        assert_eq!(run.operate(batch(id, epoch, first)), gap);
+    }
+    assert_eq!(run.operate(batch(id, 1, 0)), Ok(12));
+    assert_eq!(run.operate(batch(id, 0, 12)), Err(Code::INVALID_PRODUCER_EPOCH));
+    assert_eq!(
+        run.ask_as("eve", batch(id, 2, 0)),
+        Err(Code::INVALID_PRODUCER_ID_MAPPING)
+    );
+    run.clean_after(PRODUCER_IDLE_MS_MAX);
+    assert_eq!(run.machine.digest().rows, 0, "nothing is left of it");
+    assert_eq!(run.operate(batch(id, 1, i32::MAX as u32)), Ok(14));
+    assert_eq!(run.operate(batch(id, 1, 1)), Ok(16), "sequences wrap");
+}
+
+#[test]
+fn each_command_runs_once_and_leaves_its_reply() {
+    let mut run = Run::closed();
+    let sequenced = Some(Sequenced {
+        producer: 9,
+        epoch: 0,
+        first: 0,
+    });
+    let commands = |records| keyed("notes.commands.in", sequenced, records);
+    assert_eq!(
+        run.operate(commands(&["put=a 0", "shout=a"])),
+        Err(Code::INVALID_RECORD)
+    );
+    assert_eq!(
+        run.ask_as("eve", commands(&["put=a 0"])),
+        Err(Code::TOPIC_AUTHORIZATION_FAILED)
+    );
+    for _ in 0..2 {
+        assert_eq!(
+            run.operate(commands(&["put=a 1", "refuse=a 2", "trap=a 3", "put=a 4"])),
+            Ok(0)
+        );
+    }
+    let replies = run
+        .rows
+        .events
+        .iter()
+        .filter(|(stream, _)| stream == "notes.commands.out");
+    let replies: String = replies
+        .map(|(_, event)| format!("{}\n", String::from_utf8_lossy(&event.value)))
+        .collect();
+    expect_test::expect![[""]].assert_eq(&replies);
+    run.create("t", 1, &[]);
+    assert_eq!(run.ask_as("eve", batch(1, 0, 0)), Err(Code::TOPIC_AUTHORIZATION_FAILED));
+}
+
+#[test]
+fn replies_of_one_entry_are_bounded() {
+    let mut run = Run::closed();
+    let large = format!("put=a \"{}\"", "x".repeat((1 << 19) - 2));
+    run.operate(keyed(
+        "notes.commands.in",
+        None,
+        &vec![large.as_str(); (KAFKA_REPLIES_BYTES_MAX >> 19) + 2],
+    ))
+    .unwrap();
+    let cut = run
+        .rows
+        .events
+        .iter()
+        .filter(|(_, event)| event.value.ends_with(br#""reply_bytes":524288}"#));
+    assert_eq!(cut.count(), 1);
+}
+
+#[test]
+fn compaction_keeps_the_newest_of_each_key_and_tombstones_for_their_time() {
+    let mut run = Run::with_topic(&[
+        ("cleanup.policy", "compact"),
+        ("min.compaction.lag.ms", "100"),
+        ("delete.retention.ms", "900"),
+    ]);
+    run.operate(keyed("t", None, &["a=1", "b=1", "a=2", "b", "c=1"]))
+        .unwrap();
+    run.clean_after(50);
+    assert_eq!(run.operate(keyed("t", None, &["c"])), Ok(5));
+    for (ms, kept) in [
+        (0, &[0, 1, 2, 3, 4, 5][..]),
+        (50, &[2, 3, 4, 5]),
+        (50, &[2, 3, 5]),
+        (1000, &[2, 5]),
+        (1 << 40, &[2, 5]),
+    ] {
+        run.clean_after(ms);
+        assert_eq!(run.offsets_kept(), kept);
+    }
+    run.operate(keyed("t", None, &["d=1"; 2 * PURGE_ROWS_MAX + 1])).unwrap();
+    run.clean_after(1 << 20);
+    assert_eq!(run.offsets_kept(), [2, 2006]);
+    run.topic(
+        "t",
+        TopicStep::Trim {
+            partition: 0,
+            before: Offset(3),
+        },
+    );
+    run.clean_after(0);
+    assert_eq!(run.offsets_kept(), [2006]);
+    run.topic("t", TopicStep::Delete);
+    run.create("t", 1, &[("cleanup.policy", "compact")]);
+    run.clean_after(0);
+    assert_eq!(run.machine.digest().rows, 0);
+    assert_eq!(run.operate(keyed("t", None, &["a=1"])), Ok(0));
+}
+
+#[test]
+fn a_compacted_topic_may_have_retention_too() {
+    let mut run = Run::with_topic(&[
+        ("cleanup.policy", "compact, delete"),
+        ("retention.bytes", "4"),
+        ("retention.ms", "100"),
+    ]);
+    run.operate(keyed("t", None, &["a=1", "b=1", "c=1"])).unwrap();
+    run.clean_after(0);
+    assert_eq!(run.offsets_kept(), [1, 2]);
+    run.clean_after(100);
+    assert!(run.offsets_kept().is_empty());
+}
+
+#[test]
+fn topics_that_cannot_be_are_refused() {
+    let mut run = Run::with_topic(&[]);
+    run.switched(1, 1, &[]);
+    for name in ["t", "notes.log", "notes.log.v1", "audit"] {
+        assert_eq!(run.create(name, 1, &[]), "topic_exists");
+    }
+    for name in [
+        "",
+        "..",
+        "a/b",
+        "later.commands.in",
+        &"X".repeat(TOPIC_NAME_BYTES_MAX + 1),
+    ] {
+        assert_eq!(run.create(name, 1, &[]), "topic_invalid");
+    }
+    for config in [("retention.ms", "7d"), ("retention", "1"), ("cleanup.policy", "")] {
+        assert_eq!(run.create("u", 1, &[config]), "topic_config_invalid");
+    }
+    let configs = [("cleanup.policy".into(), Some("compact".into()))].into();
+    assert_eq!(
+        run.topic(
+            "t",
+            TopicStep::Alter {
+                partitions: None,
+                configs
+            }
+        ),
+        "topic_config_invalid"
+    );
+    for partitions in [0, PARTITIONS_MAX - 1] {
+        assert_eq!(run.create("u", partitions, &[]), "topic_partitions_invalid");
+    }
+    assert_eq!(
+        run.create(&"X".repeat(TOPIC_NAME_BYTES_MAX), PARTITIONS_MAX - 2, &[]),
+        "done"
+    );
+}

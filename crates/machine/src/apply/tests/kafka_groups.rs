@@ -1,0 +1,184 @@
+//! Consumer groups, entry by entry.
+
+use super::Run;
+use crate::Offset;
+use crate::kafka::*;
+use crate::limits::*;
+
+impl Run {
+    fn in_group(&mut self, step: GroupStep) -> Result<u64, Code> {
+        self.operate(Operation::Group {
+            group: "G/1".into(),
+            step,
+        })
+    }
+
+    /// Phase, generation, and each member with its assignment.
+    fn group(&self) -> String {
+        let group = &self.machine.kafka().groups["G/1"];
+        let members = group
+            .members
+            .iter()
+            .map(|(id, member)| format!(" {id}:{}", String::from_utf8_lossy(&member.assignment)));
+        format!("{:?} {}{}", group.phase, group.generation, members.collect::<String>())
+    }
+
+    fn stable() -> Run {
+        let mut run = Run::with_topic(&[]);
+        let assignments = [("a".into(), "0".into()), ("b".into(), "1".into())].into();
+        for step in [
+            join("a", None, &["range"]),
+            join("b", Some("box"), &["sticky", "range"]),
+            GroupStep::Settle { generation: 0 },
+            GroupStep::Assign {
+                by: who("a", 1),
+                assignments,
+            },
+        ] {
+            assert_eq!(run.in_group(step), Ok(1));
+        }
+        run
+    }
+}
+
+fn join(id: &str, instance: Option<&str>, protocols: &[&str]) -> GroupStep {
+    let protocols = protocols.iter().map(|name| (name.to_string(), "t".into())).collect();
+    let member = Member {
+        instance: instance.map(Into::into),
+        protocols,
+        ..Member::default()
+    };
+    GroupStep::Join {
+        id: id.into(),
+        is_new: true,
+        protocol_type: "consumer".into(),
+        member,
+    }
+}
+
+fn who(id: &str, generation: u32) -> Identity {
+    Identity {
+        id: id.into(),
+        instance: (id == "b").then(|| "box".into()),
+        generation,
+    }
+}
+
+fn commit(by: Option<Identity>, topic: &str, partitions: u32) -> GroupStep {
+    let one = |partition| Committed {
+        topic: topic.into(),
+        partition,
+        offset: Some(Offset(3)),
+        metadata: String::new(),
+    };
+    GroupStep::Commit {
+        by,
+        offsets: (0..partitions).map(one).collect(),
+    }
+}
+
+#[test]
+fn a_rebalance_waits_for_all_and_fences_the_generation_before() {
+    let mut run = Run::stable();
+    run.clean_after(GROUP_IDLE_MS_MAX);
+    assert_eq!(
+        run.in_group(join("c", None, &["sticky"])),
+        Err(Code::INCONSISTENT_GROUP_PROTOCOL)
+    );
+    assert_eq!(run.group(), "Stable 1 a:0 b:1");
+    assert_eq!(run.in_group(join("c", None, &["range"])), Ok(2));
+    run.in_group(commit(Some(who("a", 1)), "t", 1)).unwrap();
+    run.in_group(GroupStep::Settle { generation: 0 }).unwrap();
+    assert_eq!(run.group(), "Joining 1 a:0 b:1 c:");
+    run.in_group(GroupStep::Settle { generation: 1 }).unwrap();
+    assert_eq!(run.group(), "Assigning 2 b: c:");
+    for (by, code) in [
+        (Some(who("a", 1)), Code::UNKNOWN_MEMBER_ID),
+        (Some(who("b", 1)), Code::ILLEGAL_GENERATION),
+        (Some(who("c", 2)), Code::REBALANCE_IN_PROGRESS),
+        (None, Code::UNKNOWN_MEMBER_ID),
+    ] {
+        assert_eq!(run.in_group(commit(by, "t", 1)), Err(code));
+    }
+    assert_eq!(run.in_group(GroupStep::Delete), Err(Code::NON_EMPTY_GROUP));
+    run.in_group(GroupStep::Evict {
+        members: vec!["b".into(), "c".into()],
+    })
+    .unwrap();
+    assert_eq!(run.group(), "Empty 3");
+}
+
+#[test]
+fn a_static_member_comes_back_without_a_rebalance() {
+    let mut run = Run::stable();
+    assert_eq!(run.in_group(join("b2", Some("box"), &["range"])), Ok(1));
+    assert_eq!(run.group(), "Stable 1 a:0 b2:1");
+    assert_eq!(
+        run.in_group(commit(Some(who("b", 1)), "t", 1)),
+        Err(Code::FENCED_INSTANCE_ID)
+    );
+}
+
+#[test]
+fn offsets_expire_with_their_group_and_consumers_from_before_it_do_not() {
+    let mut run = Run::closed();
+    run.create("t", 2, &[]);
+    let step = commit(None, "t", 2);
+    assert_eq!(
+        run.ask_as(
+            "eve",
+            Operation::Group {
+                group: "g".into(),
+                step: step.clone()
+            }
+        ),
+        Err(Code::GROUP_AUTHORIZATION_FAILED)
+    );
+    let before = crate::Consumer {
+        offset: Offset(0),
+        committed: run.machine.time(),
+    };
+    run.machine.consumers.put("notes.log", "G/1", before);
+    run.in_group(step).unwrap();
+    run.in_group(commit(None, "notes.commands.out", 1)).unwrap();
+    run.in_group(commit(None, "notes.log.v1", 1)).unwrap();
+    for (ms, left) in [(GROUP_IDLE_MS_MAX - 10, 4), (10, 1)] {
+        run.clean_after(ms);
+        assert_eq!(run.machine.consumers().named("G/1").count(), left);
+    }
+    assert_eq!(
+        run.machine.consumers().get("notes.log", "G/1").unwrap().offset,
+        Offset(3)
+    );
+    assert_eq!(
+        [(); 2].map(|()| run.in_group(GroupStep::Delete)),
+        [Ok(0), Err(Code::GROUP_ID_NOT_FOUND)]
+    );
+}
+
+#[test]
+fn groups_are_bounded() {
+    let mut run = Run::with_topic(&[]);
+    let full = Err(Code::GROUP_MAX_SIZE_REACHED);
+    assert!(
+        run.in_group(join("a", None, &["range"; GROUP_PROTOCOLS_MAX + 1]))
+            .is_err()
+    );
+    assert_eq!(run.in_group(join("a", None, &[&"x".repeat(GROUP_BYTES_MAX)])), full);
+    let joined = (0..).take_while(|id| run.in_group(join(&format!("{id}"), None, &["range"])).is_ok());
+    assert_eq!(joined.take(2 * GROUP_MEMBERS_MAX).count(), GROUP_MEMBERS_MAX);
+    run.create("wide", 5000, &[]);
+    let mut taken = |step: GroupStep| {
+        let in_group = |group: &usize| Operation::Group {
+            group: group.to_string(),
+            step: step.clone(),
+        };
+        (0..GROUPS_MAX)
+            .take_while(|group| run.operate(in_group(group)).is_ok())
+            .count()
+    };
+    assert_eq!(taken(commit(None, "wide", 5000)), GROUP_OFFSETS_MAX / 5000);
+    assert_eq!(taken(join("a", None, &["range"])), GROUPS_MAX - 1);
+    run.topic("wide", TopicStep::Delete);
+    assert_eq!(run.machine.consumers().iter().count(), 0);
+}

@@ -1,0 +1,123 @@
+//! What goes with time. The leader proposes each step, and a step is short, so that commands run between two.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use super::rows::{Kind, Page, number_in, scan};
+use super::{Applying, State};
+use crate::codec::Codec;
+use crate::{Catalog, Decision, Index, Machine, Offset, StateError, StateRead, Stop, TimeMs, World, variants};
+
+/// One step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cleaning {
+    /// Compacts a partition, and deletes its oldest records as far as they are to go.
+    Compact {
+        /// Its stream.
+        stream: String,
+        /// Up to where, at most.
+        before: Offset,
+    },
+    /// Forgets producers, groups and tombstones whose time has come.
+    Expire,
+}
+variants!(Cleaning {
+    1 Compact { stream, before },
+    2 Expire {},
+});
+
+/// What is looked at again at some time.
+pub(super) enum Expiry {
+    Producer { id: u64 },
+    Group { name: String },
+    Tombstone { stream: String, offset: Offset },
+}
+variants!(Expiry {
+    1 Producer { id },
+    2 Group { name },
+    3 Tombstone { stream, offset },
+});
+
+impl Expiry {
+    /// When something that is still needed is looked at next.
+    pub const AGAIN_MS: u64 = 10 * 60 * 1000;
+    /// What one entry looks at: each may take a scan of its own.
+    const STEP: Page = Page {
+        rows: 100,
+        ..Page::STEP
+    };
+}
+
+impl State {
+    /// The next step that is due. Partitions take turns: those behind the stream `last` come first.
+    #[must_use]
+    pub fn cleaning(&self, catalog: &Catalog, now: TimeMs, last: &str) -> Option<Cleaning> {
+        if self.expiry_next.is_some_and(|due| due <= now) {
+            return Some(Cleaning::Expire);
+        }
+        let turns = [(Excluded(last), Unbounded), (Unbounded, Included(last))];
+        let mut extents = turns.into_iter().flat_map(|range| self.extents.range::<str, _>(range));
+        let (stream, extent) =
+            extents.find(|(_, extent)| extent.is_to_compact(catalog, now) || extent.is_to_trim(catalog, now))?;
+        Some(Cleaning::Compact {
+            stream: stream.clone(),
+            before: extent.end,
+        })
+    }
+}
+
+pub(super) fn expiry_next(rows: &dyn StateRead) -> Result<Option<TimeMs>, StateError> {
+    let first = scan::<Expiry>(rows, &Kind::Expiry.key(&[]), &[], Page::ONE)?;
+    Ok(first.first().map(|(rest, _)| TimeMs(number_in(rest))))
+}
+
+impl Machine {
+    pub(crate) fn clean_topics(
+        &mut self,
+        index: Index,
+        step: &Cleaning,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let mut entry = Applying::new(self, index, world);
+        match step {
+            Cleaning::Compact { stream, before } => {
+                entry.compact(stream, *before)?;
+                entry.trim(stream)?;
+            }
+            Cleaning::Expire => entry.expire()?,
+        }
+        Ok(Decision::Done { index })
+    }
+}
+
+impl Applying<'_, '_> {
+    /// What is left of a span of log time.
+    pub(super) fn left_ms(&self, since: TimeMs, span_ms: u64) -> u64 {
+        since.0.saturating_add(span_ms).saturating_sub(self.machine.time().0)
+    }
+
+    /// Has something looked at again, and gives when.
+    pub(super) fn expire_in(&mut self, ms: u64, what: &Expiry) -> Result<TimeMs, StateError> {
+        let due = TimeMs(self.machine.time().0.saturating_add(ms));
+        self.put(&Kind::Expiry.key(&[&due.0.to_be_bytes(), &what.to_bytes()]), what)?;
+        let next = &mut self.machine.kafka.expiry_next;
+        *next = Some(next.map_or(due, |next| next.min(due)));
+        Ok(due)
+    }
+
+    fn expire(&mut self) -> Result<(), StateError> {
+        for (rest, what) in scan(&*self.world.txn, &Kind::Expiry.key(&[]), &[], Expiry::STEP)? {
+            let due = TimeMs(number_in(&rest));
+            if due > self.machine.time() {
+                break;
+            }
+            self.delete(&Kind::Expiry.key(&[&rest]))?;
+            match what {
+                Expiry::Producer { id } => self.expire_producer(id)?,
+                Expiry::Group { name } => self.expire_group(&name, due)?,
+                Expiry::Tombstone { stream, offset } => self.expire_tombstone(stream, offset)?,
+            }
+        }
+        self.machine.kafka.expiry_next = expiry_next(&*self.world.txn)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! Why something was not done, by the numbers of Kafka's protocol.
+
+use crate::codec::{Codec, Error, Reader};
+
+/// An error code of Kafka's protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Code(pub u16);
+
+#[expect(missing_docs, reason = "the protocol's own names")]
+impl Code {
+    pub const NONE: Code = Code(0);
+    pub const OFFSET_OUT_OF_RANGE: Code = Code(1);
+    pub const CORRUPT_MESSAGE: Code = Code(2);
+    pub const UNKNOWN_TOPIC_OR_PARTITION: Code = Code(3);
+    pub const LEADER_NOT_AVAILABLE: Code = Code(5);
+    pub const NOT_LEADER_OR_FOLLOWER: Code = Code(6);
+    pub const REQUEST_TIMED_OUT: Code = Code(7);
+    pub const MESSAGE_TOO_LARGE: Code = Code(10);
+    pub const OFFSET_METADATA_TOO_LARGE: Code = Code(12);
+    pub const COORDINATOR_NOT_AVAILABLE: Code = Code(15);
+    pub const NOT_COORDINATOR: Code = Code(16);
+    pub const INVALID_TOPIC_EXCEPTION: Code = Code(17);
+    pub const INVALID_REQUIRED_ACKS: Code = Code(21);
+    pub const ILLEGAL_GENERATION: Code = Code(22);
+    pub const INCONSISTENT_GROUP_PROTOCOL: Code = Code(23);
+    pub const INVALID_GROUP_ID: Code = Code(24);
+    pub const UNKNOWN_MEMBER_ID: Code = Code(25);
+    pub const INVALID_SESSION_TIMEOUT: Code = Code(26);
+    pub const REBALANCE_IN_PROGRESS: Code = Code(27);
+    pub const INVALID_COMMIT_OFFSET_SIZE: Code = Code(28);
+    pub const TOPIC_AUTHORIZATION_FAILED: Code = Code(29);
+    pub const GROUP_AUTHORIZATION_FAILED: Code = Code(30);
+    pub const CLUSTER_AUTHORIZATION_FAILED: Code = Code(31);
+    pub const INVALID_TIMESTAMP: Code = Code(32);
+    pub const UNSUPPORTED_SASL_MECHANISM: Code = Code(33);
+    pub const ILLEGAL_SASL_STATE: Code = Code(34);
+    pub const UNSUPPORTED_VERSION: Code = Code(35);
+    pub const TOPIC_ALREADY_EXISTS: Code = Code(36);
+    pub const INVALID_PARTITIONS: Code = Code(37);
+    pub const INVALID_CONFIG: Code = Code(40);
+    pub const INVALID_REQUEST: Code = Code(42);
+    pub const UNSUPPORTED_FOR_MESSAGE_FORMAT: Code = Code(43);
+    pub const POLICY_VIOLATION: Code = Code(44);
+    pub const OUT_OF_ORDER_SEQUENCE_NUMBER: Code = Code(45);
+    pub const INVALID_PRODUCER_EPOCH: Code = Code(47);
+    pub const INVALID_PRODUCER_ID_MAPPING: Code = Code(49);
+    pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: Code = Code(53);
+    pub const KAFKA_STORAGE_ERROR: Code = Code(56);
+    pub const SASL_AUTHENTICATION_FAILED: Code = Code(58);
+    pub const NON_EMPTY_GROUP: Code = Code(68);
+    pub const GROUP_ID_NOT_FOUND: Code = Code(69);
+    pub const FETCH_SESSION_ID_NOT_FOUND: Code = Code(70);
+    pub const INVALID_FETCH_SESSION_EPOCH: Code = Code(71);
+    pub const UNSUPPORTED_COMPRESSION_TYPE: Code = Code(76);
+    pub const MEMBER_ID_REQUIRED: Code = Code(79);
+    pub const GROUP_MAX_SIZE_REACHED: Code = Code(81);
+    pub const FENCED_INSTANCE_ID: Code = Code(82);
+    pub const GROUP_SUBSCRIBED_TO_TOPIC: Code = Code(86);
+    pub const INVALID_RECORD: Code = Code(87);
+
+    /// With words for people, which some responses have a place for.
+    pub fn because(self, reason: impl Into<String>) -> Refusal {
+        Refusal {
+            code: self,
+            reason: Some(reason.into()),
+        }
+    }
+
+    /// That of a result.
+    pub fn of<T>(result: &Result<T, Refusal>) -> Code {
+        result.as_ref().err().map_or(Code::NONE, |refusal| refusal.code)
+    }
+}
+
+/// Something was not done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    /// For programs.
+    pub code: Code,
+    /// For people; nodes do not compare it.
+    pub reason: Option<String>,
+}
+
+impl From<Code> for Refusal {
+    fn from(code: Code) -> Refusal {
+        Refusal { code, reason: None }
+    }
+}
+
+/// What came of an [`Operation`](super::Operation), which says what the number means.
+pub type Answer = Result<u64, Refusal>;
+
+impl Codec for Answer {
+    fn encode(&self, out: &mut Vec<u8>) {
+        Code::of(self).0.encode(out);
+        match self {
+            Ok(number) => number.encode(out),
+            Err(refusal) => refusal.reason.encode(out),
+        }
+    }
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(match Code(Codec::decode(reader)?) {
+            Code::NONE => Ok(Codec::decode(reader)?),
+            code => Err(Refusal {
+                code,
+                reason: Codec::decode(reader)?,
+            }),
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! Records that are commands. Each leaves one reply in `APP.commands.out`, at the offset that its producer is told.
+
+use std::sync::Arc;
+
+use serde_json::value::RawValue;
+
+use super::{Applying, Code, Record, Refusal, Undone, replies_of};
+use crate::apply::{Tables, takes};
+use crate::json::quoted;
+use crate::{Caller, EVENT_VERSION_FIRST, Offset, Outcome, Reply, RequestView, Right, Wish};
+
+impl Record {
+    fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers.iter().rfind(|(known, _)| known == name)?.1.as_deref()
+    }
+
+    fn as_command<'a>(&'a self, application: &'a str, caller: Option<Arc<Caller>>) -> Result<RequestView<'a>, Refusal> {
+        let text = |bytes| std::str::from_utf8(bytes).ok();
+        let command = self.header("command").or(self.key.as_deref()).and_then(text);
+        let command = command.filter(|name| crate::manifest::is_name(name));
+        let command = command
+            .ok_or_else(|| invalid("a record names no command: name it in the header `command`, or as the key"))?;
+        let version = self
+            .header("version")
+            .map_or(Some(1), |version| text(version)?.parse().ok());
+        let version = version.ok_or_else(|| invalid("the header `version` is no decimal number"))?;
+        let payload = self.value.as_deref().unwrap_or_default();
+        if payload.len() > crate::limits::COMMAND_BYTES_MAX {
+            return Err(Code::MESSAGE_TOO_LARGE.into());
+        }
+        Ok(RequestView {
+            caller,
+            claim: None,
+            application,
+            command,
+            version,
+            payload,
+        })
+    }
+}
+
+fn invalid(why: impl std::fmt::Display) -> Refusal {
+    Code::INVALID_RECORD.because(format!("{why}; nothing of its batch was applied"))
+}
+
+impl Applying<'_, '_> {
+    pub(super) fn run_commands(
+        &mut self,
+        caller: Option<&Caller>,
+        application: &str,
+        records: &[Record],
+    ) -> Result<Offset, Undone> {
+        let requests = self.commands_in(caller, application, records)?;
+        let (index, stream) = (self.index, replies_of(application));
+        let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
+        for (record, request) in records.iter().zip(requests) {
+            let place = self.machine.commands_run.len();
+            let outcome = self
+                .machine
+                .run(index, place, &request, self.world)
+                .map_err(Undone::Stop)?;
+            let reply = Reply { index, outcome };
+            reply.compared(&self.machine.catalog, &mut self.machine.trail);
+            let value = format!(
+                "{{\"index\":{index},\"command\":{},{}}}",
+                quoted(request.command),
+                self.told(&reply.outcome)
+            );
+            let key = record.header("correlation-id").or(record.key.as_deref());
+            self.machine
+                .emit(&stream, (key, value.as_bytes()), EVENT_VERSION_FIRST, self.world.txn);
+            self.machine.commands_run.push((request.to_request(), reply.outcome));
+        }
+        Ok(base)
+    }
+
+    /// A batch has one error code, so what can be known beforehand refuses all of it.
+    fn commands_in<'r>(
+        &self,
+        caller: Option<&Caller>,
+        application: &'r str,
+        records: &'r [Record],
+    ) -> Result<Vec<RequestView<'r>>, Refusal> {
+        let tables = Tables::of(&self.machine.catalog, application).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
+        if self.machine.arrives_by(application).is_some() {
+            return Err(Code::POLICY_VIOLATION.because(format!(
+                "{application} comes from another cluster, which still serves it"
+            )));
+        }
+        let shared = caller.cloned().map(Arc::new);
+        let checked = records.iter().map(|record| {
+            let request = record.as_command(application, shared.clone())?;
+            self.require(
+                caller,
+                &Wish::within(Right::Send, application, request.command),
+                Code::TOPIC_AUTHORIZATION_FAILED,
+            )?;
+            takes(&tables, &request).map_err(invalid)?;
+            Ok(request)
+        });
+        checked.collect()
+    }
+
+    /// An outcome as fields of a JSON object. Nodes compare them, so a failure has its code and no words.
+    fn told(&mut self, outcome: &Outcome) -> String {
+        let (how, reply) = match outcome {
+            Outcome::Applied(reply) => ("applied", reply),
+            Outcome::Refused(reply) => ("refused", reply),
+            Outcome::Failed(failure) => return format!(r#""outcome":"failed","code":"{}""#, failure.code().name()),
+            Outcome::SessionExpired => return r#""outcome":"failed""#.to_owned(),
+        };
+        let Some(left) = self.reply_bytes_left.checked_sub(reply.len()) else {
+            return format!(r#""outcome":"{how}","reply_bytes":{}"#, reply.len());
+        };
+        self.reply_bytes_left = left;
+        match serde_json::from_slice::<&RawValue>(reply) {
+            Ok(json) => format!(r#""outcome":"{how}","reply":{json}"#),
+            Err(_) if reply.is_empty() => format!(r#""outcome":"{how}""#),
+            Err(_) => {
+                let digits: String = reply.iter().map(|byte| format!("{byte:02x}")).collect();
+                format!(r#""outcome":"{how}","reply_hex":"{digits}""#)
+            }
+        }
+    }
+}

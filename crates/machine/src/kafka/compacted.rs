@@ -1,0 +1,274 @@
+//! Compacted partitions. Their records are rows by offset, so compaction deletes rows and rewrites no segment.
+
+use std::sync::Arc;
+
+use super::cleaning::Expiry;
+use super::rows::{Kind, Page, number_in, scan};
+use super::{Applying, Code, Config, Record, Topic, Undone};
+use crate::{Catalog, Digest, Index, Offset, StateError, StateRead, TimeMs, record, variants};
+
+/// How far a compacted partition reaches.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Extent {
+    /// Name and id of its topic.
+    topic: (String, Index),
+    /// The first offset that may be read.
+    pub start: Offset,
+    /// The offset that the next record will have.
+    pub end: Offset,
+    /// Bytes of keys, values and headers.
+    pub bytes: u64,
+    /// The oldest record, and when it was appended.
+    oldest: Option<(Offset, TimeMs)>,
+    /// The same of those that compaction has not come to.
+    dirty: Option<(Offset, TimeMs)>,
+}
+record!(Extent {
+    topic,
+    start,
+    end,
+    bytes,
+    oldest,
+    dirty
+});
+
+/// A record as it lies in its row, by the number of its format.
+enum Stored {
+    First { appended: TimeMs, record: Record },
+}
+variants!(Stored { 1 First { appended, record } });
+
+impl Extent {
+    /// None: it was deleted.
+    fn topic<'c>(&self, catalog: &'c Catalog) -> Option<&'c Topic> {
+        catalog
+            .topics
+            .get(&self.topic.0)
+            .filter(|topic| topic.id == self.topic.1)
+    }
+
+    /// Whether the oldest record is to go; or the extent itself, with its topic.
+    pub(super) fn is_to_trim(&self, catalog: &Catalog, now: TimeMs) -> bool {
+        let Some(topic) = self.topic(catalog) else {
+            return true;
+        };
+        self.oldest.is_some_and(|(offset, appended)| {
+            offset < self.start
+                || topic
+                    .retention(Config::RETENTION_MS)
+                    .is_some_and(|ms| appended.0.saturating_add(ms) <= now.0)
+                || topic
+                    .retention(Config::RETENTION_BYTES)
+                    .is_some_and(|bytes| self.bytes > bytes)
+        })
+    }
+
+    /// Whether the next record is old enough to replace others.
+    pub(super) fn is_to_compact(&self, catalog: &Catalog, now: TimeMs) -> bool {
+        let lag = self
+            .topic(catalog)
+            .and_then(|topic| topic.number(Config::COMPACTION_LAG_MS));
+        self.dirty
+            .zip(lag)
+            .is_some_and(|((_, appended), lag)| appended.0.saturating_add(lag) <= now.0)
+    }
+}
+
+/// Records of a compacted partition from an offset on: about `bytes_max` of them, and one at least if there is one.
+///
+/// # Errors
+/// The disk failed.
+pub fn records(
+    rows: &dyn StateRead,
+    stream: &str,
+    from: Offset,
+    bytes_max: usize,
+) -> Result<Vec<(Offset, Record)>, StateError> {
+    let page = Page {
+        bytes: bytes_max,
+        ..Page::STEP
+    };
+    Ok(stored(rows, stream, from, page)?
+        .map(|((offset, _), record)| (offset, record))
+        .collect())
+}
+
+fn stored(
+    rows: &dyn StateRead,
+    stream: &str,
+    from: Offset,
+    page: Page,
+) -> Result<impl Iterator<Item = ((Offset, TimeMs), Record)> + use<>, StateError> {
+    let found = scan(
+        rows,
+        &Kind::Record.key(&[stream.as_bytes(), &[0]]),
+        &from.0.to_be_bytes(),
+        page,
+    )?;
+    Ok(found
+        .into_iter()
+        .map(|(rest, Stored::First { appended, record })| ((Offset(number_in(&rest)), appended), record)))
+}
+
+fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
+    Kind::Record.key(&[stream.as_bytes(), &[0], &offset.0.to_be_bytes()])
+}
+
+/// Of the row with the newest compacted offset that has this record's key.
+fn newest_key(stream: &str, record: &Record) -> Vec<u8> {
+    Kind::Newest.key(&[
+        stream.as_bytes(),
+        &[0],
+        &Digest::of(record.key.as_deref().unwrap_or_default()).0,
+    ])
+}
+
+fn bytes_of(record: &Record) -> u64 {
+    let headers = record
+        .headers
+        .iter()
+        .flat_map(|(name, value)| value.iter().chain([name]));
+    headers
+        .chain(&record.key)
+        .chain(&record.value)
+        .map(|part| part.len() as u64)
+        .sum()
+}
+
+impl Applying<'_, '_> {
+    pub(super) fn append_records(
+        &mut self,
+        topic: &Topic,
+        stream: &str,
+        records: Vec<Record>,
+    ) -> Result<Offset, Undone> {
+        if records.iter().any(|record| record.key.is_none()) {
+            return Err(Code::INVALID_RECORD
+                .because("a compacted topic takes no record without a key")
+                .into());
+        }
+        let mut extent = self.extent(stream).unwrap_or_else(|| Extent {
+            topic: (topic.name.clone(), topic.id),
+            ..Extent::default()
+        });
+        let (base, appended) = (extent.end, self.machine.time());
+        for record in records {
+            extent.oldest.get_or_insert((base, appended));
+            extent.dirty.get_or_insert((base, appended));
+            extent.bytes += bytes_of(&record);
+            self.put(&record_key(stream, extent.end), &Stored::First { appended, record })?;
+            extent.end.0 += 1;
+        }
+        self.keep_extent(stream, extent)?;
+        Ok(base)
+    }
+
+    /// Lets some records before `before` replace older ones with their keys.
+    pub(super) fn compact(&mut self, stream: &str, before: Offset) -> Result<(), StateError> {
+        let Some(
+            mut extent @ Extent {
+                dirty: Some((from, _)), ..
+            },
+        ) = self.extent(stream)
+        else {
+            return Ok(());
+        };
+        let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
+        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, Page::STEP)? {
+            extent.dirty = Some((offset, appended));
+            if offset >= before || !extent.is_to_compact(&catalog, now) {
+                break;
+            }
+            let key = newest_key(stream, &record);
+            if let Some(older) = self.get(&key)? {
+                self.remove(stream, &mut extent, older)?;
+            }
+            self.put(&key, &offset)?;
+            if record.value.is_none() {
+                let ms = extent
+                    .topic(&catalog)
+                    .and_then(|topic| topic.number(Config::TOMBSTONE_MS));
+                self.expire_in(
+                    ms.unwrap_or(0),
+                    &Expiry::Tombstone {
+                        stream: stream.to_owned(),
+                        offset,
+                    },
+                )?;
+            }
+            extent.dirty = Some((Offset(offset.0 + 1), appended));
+        }
+        self.keep_cleaned(stream, extent)
+    }
+
+    /// Deletes some of the oldest records, as far as they are to go.
+    pub(super) fn trim(&mut self, stream: &str) -> Result<(), StateError> {
+        let is_due = |extent: &Extent| extent.is_to_trim(&self.machine.catalog, self.machine.time());
+        let Some(mut extent) = self.extent(stream).filter(is_due) else {
+            return Ok(());
+        };
+        let from = extent.oldest.map_or(extent.end, |(offset, _)| offset);
+        for ((offset, appended), _) in stored(&*self.world.txn, stream, from, Page::STEP)? {
+            extent.oldest = Some((offset, appended));
+            if !extent.is_to_trim(&self.machine.catalog, self.machine.time()) {
+                break;
+            }
+            self.remove(stream, &mut extent, offset)?;
+            extent.start = extent.start.max(Offset(offset.0 + 1));
+        }
+        self.keep_cleaned(stream, extent)
+    }
+
+    pub(super) fn expire_tombstone(&mut self, stream: String, offset: Offset) -> Result<(), StateError> {
+        match self.extent(&stream) {
+            // The last record stays: by it a reader knows that it has come to the end.
+            Some(extent) if offset.0 + 1 == extent.end.0 => self
+                .expire_in(Expiry::AGAIN_MS, &Expiry::Tombstone { stream, offset })
+                .map(drop),
+            Some(mut extent) => {
+                self.remove(&stream, &mut extent, offset)?;
+                self.keep_cleaned(&stream, extent)
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn remove(&mut self, stream: &str, extent: &mut Extent, offset: Offset) -> Result<(), StateError> {
+        let key = record_key(stream, offset);
+        let Some(Stored::First { record, .. }) = self.get(&key)? else {
+            return Ok(());
+        };
+        extent.bytes = extent.bytes.saturating_sub(bytes_of(&record));
+        let newest = newest_key(stream, &record);
+        if self.get(&newest)? == Some(offset) {
+            self.delete(&newest)?;
+        }
+        self.delete(&key)
+    }
+
+    fn extent(&self, stream: &str) -> Option<Extent> {
+        self.machine.kafka.extents.get(stream).cloned()
+    }
+
+    /// Moves the extent's marks on to records that are still there.
+    fn keep_cleaned(&mut self, stream: &str, mut extent: Extent) -> Result<(), StateError> {
+        for mark in [&mut extent.oldest, &mut extent.dirty] {
+            if let Some((from, _)) = *mark {
+                *mark = stored(&*self.world.txn, stream, from, Page::ONE)?
+                    .next()
+                    .map(|(mark, _)| mark);
+            }
+        }
+        if extent.oldest.is_none() && extent.topic(&self.machine.catalog).is_none() {
+            Arc::make_mut(&mut self.machine.kafka.extents).remove(stream);
+            return self.delete(&Kind::Extent.key(&[stream.as_bytes()]));
+        }
+        self.keep_extent(stream, extent)
+    }
+
+    pub(super) fn keep_extent(&mut self, stream: &str, extent: Extent) -> Result<(), StateError> {
+        self.put(&Kind::Extent.key(&[stream.as_bytes()]), &extent)?;
+        Arc::make_mut(&mut self.machine.kafka.extents).insert(stream.to_owned(), extent);
+        Ok(())
+    }
+}

@@ -1,0 +1,268 @@
+//! Who belongs to a consumer group, by Kafka's classic protocol: all members join, one of them assigns, and so a generation begins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::Code;
+use crate::{TimeMs, numbered, record};
+
+/// A group. Its offsets are the named consumers that have its name.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Group {
+    /// How far it has come.
+    pub phase: Phase,
+    /// Counts the rebalances.
+    pub generation: u32,
+    /// What kind of program its members are.
+    pub protocol_type: String,
+    /// The way of assigning that they have agreed on.
+    pub protocol: String,
+    /// The member that assigns.
+    pub leader: String,
+    /// By id.
+    pub members: BTreeMap<String, Member>,
+    /// What was committed beside offsets, by stream.
+    pub metadata: BTreeMap<String, String>,
+    /// Streams of applications in which it has made the consumer of its name, which then expires with it.
+    pub(super) made: BTreeSet<String>,
+    /// When a member came or went last.
+    pub(super) changed: TimeMs,
+    /// When it is next looked at whether it has expired.
+    pub(super) due: TimeMs,
+}
+record!(Group {
+    phase,
+    generation,
+    protocol_type,
+    protocol,
+    leader,
+    members,
+    metadata,
+    made,
+    changed,
+    due
+});
+
+/// How far a group has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Phase {
+    /// It has no members.
+    #[default]
+    Empty,
+    /// It has got its first, and waits a moment for those that start at the same time.
+    Gathering,
+    /// It waits for all members to join again.
+    Joining,
+    /// It waits for its leader's assignments.
+    Assigning,
+    /// Each member has its assignment.
+    Stable,
+}
+numbered!(Phase { Empty = 1, Gathering = 2, Joining = 3, Assigning = 4, Stable = 5 });
+
+/// A member of a group.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Member {
+    /// The instance id of a static member, which keeps its assignment over a restart.
+    pub instance: Option<String>,
+    /// Its client id, for people.
+    pub client: String,
+    /// Where it came from, for people.
+    pub host: String,
+    /// For how long it may be silent.
+    pub session_ms: u32,
+    /// How long it may take to join again.
+    pub rebalance_ms: u32,
+    /// The protocols that it knows, the preferred one first, each with its subscription.
+    pub protocols: Vec<(String, Bytes)>,
+    /// What it was given.
+    pub assignment: Bytes,
+    /// Whether it waits for the next generation.
+    pub has_joined: bool,
+}
+record!(Member {
+    instance,
+    client,
+    host,
+    session_ms,
+    rebalance_ms,
+    protocols,
+    assignment,
+    has_joined
+});
+
+impl Member {
+    /// Its subscription under a protocol, if it knows that.
+    #[must_use]
+    pub fn subscription(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols
+            .iter()
+            .find(|(name, _)| name == protocol)
+            .map(|(_, bytes)| bytes)
+    }
+}
+
+/// Who a client says that it is in a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// The member's id.
+    pub id: String,
+    /// See [`Member::instance`].
+    pub instance: Option<String>,
+    /// The generation that it knows.
+    pub generation: u32,
+}
+record!(Identity {
+    id,
+    instance,
+    generation
+});
+
+impl Group {
+    /// Whether it waits for members to join.
+    #[must_use]
+    pub fn is_joining(&self) -> bool {
+        matches!(self.phase, Phase::Gathering | Phase::Joining)
+    }
+
+    /// The member of that id.
+    ///
+    /// # Errors
+    /// There is none, or another process has taken its instance id.
+    pub fn member(&self, id: &str, instance: &Option<String>) -> Result<&Member, Code> {
+        match self.holder(instance) {
+            Some(holder) if holder != id => Err(Code::FENCED_INSTANCE_ID),
+            Some(_) | None => self.members.get(id).ok_or(Code::UNKNOWN_MEMBER_ID),
+        }
+    }
+
+    /// The same of this generation.
+    ///
+    /// # Errors
+    /// As [`Group::member`], or it knows another generation.
+    pub fn current(&self, who: &Identity) -> Result<&Member, Code> {
+        let member = self.member(&who.id, &who.instance)?;
+        (who.generation == self.generation)
+            .then_some(member)
+            .ok_or(Code::ILLEGAL_GENERATION)
+    }
+
+    fn holder(&self, instance: &Option<String>) -> Option<&String> {
+        instance.as_ref()?;
+        self.members
+            .iter()
+            .find(|(_, member)| member.instance == *instance)
+            .map(|(id, _)| id)
+    }
+
+    pub(super) fn join(
+        &mut self,
+        (id, is_new): (String, bool),
+        protocol_type: String,
+        mut member: Member,
+    ) -> Result<(), Code> {
+        if !is_new {
+            self.member(&id, &member.instance)?;
+        }
+        let id_before = self.holder(&member.instance).unwrap_or(&id).clone();
+        let before = self.members.remove(&id_before);
+        let is_other_type = !self.members.is_empty() && protocol_type != self.protocol_type;
+        if protocol_type.is_empty() || is_other_type || self.preferred(&member).is_none() {
+            return Err(Code::INCONSISTENT_GROUP_PROTOCOL);
+        }
+        let changes_nothing = before.as_ref().is_some_and(|before| match self.phase {
+            // A static member was restarted.
+            Phase::Stable if id != id_before => member.subscription(&self.protocol).is_some(),
+            // The leader joins again to have partitions assigned anew; the others have lost a response.
+            Phase::Stable => before.protocols == member.protocols && id != self.leader,
+            Phase::Assigning => before.protocols == member.protocols && id == id_before,
+            Phase::Empty | Phase::Gathering | Phase::Joining => false,
+        });
+        if self.leader == id_before || self.members.is_empty() {
+            self.leader.clone_from(&id);
+        }
+        member.assignment = before.map(|before| before.assignment).unwrap_or_default();
+        member.has_joined = !changes_nothing;
+        self.protocol_type = protocol_type;
+        self.members.insert(id, member);
+        if !changes_nothing {
+            self.rebalance();
+        }
+        Ok(())
+    }
+
+    pub(super) fn assign(&mut self, by: &Identity, mut assignments: BTreeMap<String, Bytes>) -> Result<(), Code> {
+        self.current(by)?;
+        if self.phase == Phase::Assigning && by.id == self.leader {
+            for (id, member) in &mut self.members {
+                member.assignment = assignments.remove(id).unwrap_or_default();
+            }
+            self.phase = Phase::Stable;
+        }
+        Ok(())
+    }
+
+    pub(super) fn leave(&mut self, id: String, instance: &Option<String>) -> Result<(), Code> {
+        let id = self.holder(instance).filter(|_| id.is_empty()).cloned().unwrap_or(id);
+        self.member(&id, instance)?;
+        self.evict(&[id]);
+        Ok(())
+    }
+
+    pub(super) fn evict(&mut self, members: &[String]) {
+        if members.iter().filter_map(|id| self.members.remove(id)).count() > 0 {
+            self.rebalance();
+        }
+    }
+
+    /// Goes on without those that have not joined. A static member has until its session ends, if others have joined.
+    pub(super) fn settle(&mut self, generation: u32) {
+        if self.is_joining() && self.generation == generation {
+            let has_any = self.members.values().any(|member| member.has_joined);
+            self.members
+                .retain(|_, member| member.has_joined || (has_any && member.instance.is_some()));
+            self.begin_generation();
+        }
+    }
+
+    fn rebalance(&mut self) {
+        match self.phase {
+            Phase::Empty | Phase::Gathering if !self.members.is_empty() => self.phase = Phase::Gathering,
+            _ if self.members.values().all(|member| member.has_joined) => self.begin_generation(),
+            _ => self.phase = Phase::Joining,
+        }
+    }
+
+    fn begin_generation(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+        let mut votes = BTreeMap::<&str, usize>::new();
+        for protocol in self.members.values().filter_map(|member| self.preferred(member)) {
+            *votes.entry(protocol).or_default() += 1;
+        }
+        self.protocol = votes
+            .into_iter()
+            .max_by_key(|(_, votes)| *votes)
+            .unwrap_or_default()
+            .0
+            .to_owned();
+        if !self.members.get(&self.leader).is_some_and(|leader| leader.has_joined) {
+            let first = self.members.iter().find(|(_, member)| member.has_joined);
+            self.leader = first.map(|(id, _)| id.clone()).unwrap_or_default();
+        }
+        for member in self.members.values_mut() {
+            (member.has_joined, member.assignment) = (false, Bytes::new());
+        }
+        self.phase = if self.members.is_empty() {
+            Phase::Empty
+        } else {
+            Phase::Assigning
+        };
+    }
+
+    /// The first protocol of a member that all know.
+    fn preferred<'m>(&self, member: &'m Member) -> Option<&'m str> {
+        let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
+        names.find(|name| self.members.values().all(|other| other.subscription(name).is_some()))
+    }
+}

@@ -1,0 +1,220 @@
+//! Steps of consumer groups as entries: rights, limits, offsets, and their end.
+
+use std::sync::Arc;
+
+use super::cleaning::Expiry;
+use super::rows::Kind;
+use super::{Applying, Code, Committed, Group, GroupStep, Identity, Phase, Refusal, Source, Undone, is_partition};
+use crate::codec::Codec;
+use crate::{Caller, Consumer, Offset, Right, StateError, TimeMs, Wish, limits};
+
+/// The right that taking part in a group takes: to consume anything under its name.
+#[must_use]
+pub fn group_wish(group: &str) -> Wish<'_> {
+    Wish {
+        what: Some(group),
+        ..Wish::to(Right::Consume)
+    }
+}
+
+/// Streams, and where a group is to stand in each; none: nowhere.
+type Moves = Vec<(String, Option<Offset>)>;
+
+impl Applying<'_, '_> {
+    pub(super) fn step_group(&mut self, caller: Option<&Caller>, name: &str, step: GroupStep) -> Result<u64, Undone> {
+        if name.is_empty() || name.len() > limits::TOPIC_NAME_BYTES_MAX || name.contains(char::is_control) {
+            return Err(Code::INVALID_GROUP_ID.into());
+        }
+        // No client can ask for these two.
+        if !matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
+            self.require(caller, &group_wish(name), Code::GROUP_AUTHORIZATION_FAILED)?;
+        }
+        let bytes_max = bytes_max(&step);
+        let before = self.machine.kafka.groups.get(name).cloned();
+        let mut group = before.as_deref().cloned().unwrap_or_default();
+        let mut moves = Moves::new();
+        match step {
+            GroupStep::Join { member, .. } if member.protocols.len() > limits::GROUP_PROTOCOLS_MAX => {
+                return Err(Code::INCONSISTENT_GROUP_PROTOCOL.into());
+            }
+            GroupStep::Join {
+                id,
+                is_new,
+                protocol_type,
+                member,
+            } => group.join((id, is_new), protocol_type, member)?,
+            GroupStep::Assign { by, assignments } => group.assign(&by, assignments)?,
+            GroupStep::Leave { id, instance } => group.leave(id, &instance)?,
+            GroupStep::Evict { members } => group.evict(&members),
+            GroupStep::Settle { generation } => group.settle(generation),
+            GroupStep::Commit { by, offsets } => {
+                may_commit(&group, by.as_ref(), &offsets)?;
+                moves = self.moves(caller, (name, &mut group), offsets)?;
+            }
+            GroupStep::Delete => return self.delete_group(caller, name, before.as_deref()).map(|()| 0),
+        }
+        let generation = u64::from(group.generation) + u64::from(group.is_joining());
+        if before.as_deref() != Some(&group) {
+            let is_one_more = before.is_none() && self.machine.kafka.groups.len() >= limits::GROUPS_MAX;
+            let is_large = group.members.len() > limits::GROUP_MEMBERS_MAX || group.to_bytes().len() > bytes_max;
+            if is_one_more || is_large {
+                return Err(Code::GROUP_MAX_SIZE_REACHED.into());
+            }
+            group.changed = self.machine.time();
+            self.keep_group(name, group, before.is_none().then_some(Expiry::AGAIN_MS))?;
+        }
+        self.move_consumers(name, moves);
+        Ok(generation)
+    }
+
+    /// Checks offsets, and notes their metadata in the group.
+    fn moves(
+        &self,
+        caller: Option<&Caller>,
+        (name, group): (&str, &mut Group),
+        offsets: Vec<Committed>,
+    ) -> Result<Moves, Refusal> {
+        let consumers = self.machine.consumers();
+        group.metadata.retain(|stream, _| consumers.get(stream, name).is_some());
+        let mut moves = Moves::new();
+        for Committed {
+            topic,
+            partition,
+            offset,
+            metadata,
+        } in offsets
+        {
+            let source = self
+                .machine
+                .catalog
+                .source(&topic)
+                .ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
+            let stream = source.stream(partition).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
+            self.require(caller, &source.to_commit(name), Code::TOPIC_AUTHORIZATION_FAILED)?;
+            match metadata.is_empty() {
+                true => group.metadata.remove(&stream),
+                false => group.metadata.insert(stream.clone(), metadata),
+            };
+            moves.push((stream, offset));
+        }
+        let new = moves
+            .iter()
+            .filter(|(stream, offset)| offset.is_some() && consumers.get(stream, name).is_none());
+        let (of_partitions, others): (Vec<_>, Vec<_>) = new.partition(|(stream, _)| is_partition(stream));
+        if (!others.is_empty() && consumers.count() + others.len() > limits::CONSUMERS_MAX)
+            || (!of_partitions.is_empty()
+                && consumers.count_of_partitions() + of_partitions.len() > limits::GROUP_OFFSETS_MAX)
+        {
+            return Err(Code::INVALID_COMMIT_OFFSET_SIZE.into());
+        }
+        group.made.retain(|stream| consumers.get(stream, name).is_some());
+        group.made.extend(others.into_iter().map(|(stream, _)| stream.clone()));
+        Ok(moves)
+    }
+
+    fn move_consumers(&mut self, name: &str, moves: Moves) {
+        let committed = self.machine.time();
+        for (stream, offset) in moves {
+            match offset {
+                Some(offset) => self
+                    .machine
+                    .consumers
+                    .put(&stream, name, Consumer { offset, committed }),
+                None if self.machine.consumers.remove(&stream, name).is_ok() => self.machine.unpin(&stream, name),
+                None => {}
+            }
+        }
+    }
+
+    fn delete_group(&mut self, caller: Option<&Caller>, name: &str, group: Option<&Group>) -> Result<(), Undone> {
+        let consumers = self.machine.consumers();
+        match group {
+            Some(group) if !group.members.is_empty() => return Err(Code::NON_EMPTY_GROUP.into()),
+            None if consumers.named(name).next().is_none() => return Err(Code::GROUP_ID_NOT_FOUND.into()),
+            Some(_) | None => {}
+        }
+        for (stream, _) in consumers.named(name) {
+            let plain = self
+                .machine
+                .catalog
+                .partition_of(stream)
+                .map(|(topic, _)| Source::Plain(topic));
+            let source = plain.unwrap_or(Source::Stream { stream, version: None });
+            self.require(caller, &source.to_commit(name), Code::GROUP_AUTHORIZATION_FAILED)?;
+        }
+        Ok(self.forget_group(name, |_| true)?)
+    }
+
+    /// Named consumers that it has not made itself stay.
+    pub(super) fn expire_group(&mut self, name: &str, due: TimeMs) -> Result<(), StateError> {
+        let Some(group) = self
+            .machine
+            .kafka
+            .groups
+            .get(name)
+            .filter(|group| group.due == due)
+            .cloned()
+        else {
+            return Ok(());
+        };
+        let committed = self
+            .machine
+            .consumers()
+            .named(name)
+            .map(|(_, consumer)| consumer.committed)
+            .max();
+        let left = match committed {
+            _ if !group.members.is_empty() => Expiry::AGAIN_MS,
+            Some(committed) => self.left_ms(committed.max(group.changed), limits::GROUP_IDLE_MS_MAX),
+            None => 0,
+        };
+        match left {
+            0 => self.forget_group(name, |stream| is_partition(stream) || group.made.contains(stream)),
+            left => self.keep_group(name, Group::clone(&group), Some(left)),
+        }
+    }
+
+    fn keep_group(&mut self, name: &str, mut group: Group, due_in_ms: Option<u64>) -> Result<(), StateError> {
+        if let Some(ms) = due_in_ms {
+            group.due = self.expire_in(ms, &Expiry::Group { name: name.to_owned() })?;
+        }
+        self.put(&Kind::Group.key(&[name.as_bytes()]), &group)?;
+        Arc::make_mut(&mut self.machine.kafka.groups).insert(name.to_owned(), Arc::new(group));
+        Ok(())
+    }
+
+    fn forget_group(&mut self, name: &str, with_offset_in: impl Fn(&str) -> bool) -> Result<(), StateError> {
+        let streams = self
+            .machine
+            .consumers()
+            .named(name)
+            .filter(|(stream, _)| with_offset_in(stream));
+        let moves = streams.map(|(stream, _)| (stream.to_owned(), None)).collect();
+        self.move_consumers(name, moves);
+        Arc::make_mut(&mut self.machine.kafka.groups).remove(name);
+        self.delete(&Kind::Group.key(&[name.as_bytes()]))
+    }
+}
+
+/// How large a step may leave its group. Nothing keeps a rebalance from ending, or a member from leaving.
+fn bytes_max(step: &GroupStep) -> usize {
+    match step {
+        GroupStep::Join { is_new: true, .. } => limits::GROUP_BYTES_MAX / 2,
+        GroupStep::Join { .. } | GroupStep::Assign { .. } | GroupStep::Commit { .. } => limits::GROUP_BYTES_MAX,
+        GroupStep::Leave { .. } | GroupStep::Evict { .. } | GroupStep::Settle { .. } | GroupStep::Delete => usize::MAX,
+    }
+}
+
+fn may_commit(group: &Group, by: Option<&Identity>, offsets: &[Committed]) -> Result<(), Code> {
+    match by {
+        Some(by) => {
+            group.current(by)?;
+            (group.phase != Phase::Assigning)
+                .then_some(())
+                .ok_or(Code::REBALANCE_IN_PROGRESS)
+        }
+        // Of offsets that are deleted the coordinator has seen that no member subscribes to them.
+        None if group.members.is_empty() || offsets.iter().all(|committed| committed.offset.is_none()) => Ok(()),
+        None => Err(Code::UNKNOWN_MEMBER_ID),
+    }
+}

@@ -1,0 +1,137 @@
+//! What Kafka's clients have in the log: topics, idempotent producers, and consumer groups.
+//!
+//! A partition is a stream, and a group's offset in it is a named consumer. Nothing here reads Kafka's wire format: the node that was
+//! asked has checked and unpacked what stands in an entry.
+
+mod cleaning;
+mod code;
+mod commands;
+mod compacted;
+mod config;
+mod group;
+mod groups;
+mod operation;
+mod produce;
+mod producers;
+mod rows;
+mod source;
+mod topic;
+
+pub use cleaning::Cleaning;
+pub use code::{Answer, Code, Refusal};
+pub use compacted::{Extent, records};
+pub use config::{CONFIGS, Config};
+pub use group::{Group, Identity, Member, Phase};
+pub use groups::group_wish;
+pub use operation::{Committed, GroupStep, Load, Operation, Produce, Record, Request, Sequenced};
+pub use rows::State;
+pub use source::{COMMANDS, Source, is_partition, replies_of};
+pub use topic::{ChangeTopic, Topic, TopicStep};
+
+use crate::codec::Codec;
+use crate::{Caller, Decision, Index, Machine, StateError, Stop, Wish, World, limits};
+
+/// Why an operation ends early.
+enum Undone {
+    /// It has changed nothing, and the entry goes on.
+    Refused(Refusal),
+    /// The entry does not.
+    Stop(Stop),
+}
+
+impl From<Refusal> for Undone {
+    fn from(refusal: Refusal) -> Undone {
+        Undone::Refused(refusal)
+    }
+}
+
+impl From<Code> for Undone {
+    fn from(code: Code) -> Undone {
+        Undone::Refused(code.into())
+    }
+}
+
+impl From<StateError> for Undone {
+    fn from(error: StateError) -> Undone {
+        Undone::Stop(error.into())
+    }
+}
+
+/// An entry while it is applied.
+struct Applying<'a, 'w> {
+    machine: &'a mut Machine,
+    world: &'a mut World<'w>,
+    index: Index,
+    /// See [`limits::KAFKA_REPLIES_BYTES_MAX`].
+    reply_bytes_left: usize,
+}
+
+impl<'a, 'w> Applying<'a, 'w> {
+    fn new(machine: &'a mut Machine, index: Index, world: &'a mut World<'w>) -> Self {
+        Applying {
+            machine,
+            world,
+            index,
+            reply_bytes_left: limits::KAFKA_REPLIES_BYTES_MAX,
+        }
+    }
+
+    fn require(&self, caller: Option<&Caller>, wish: &Wish<'_>, otherwise: Code) -> Result<(), Refusal> {
+        match self.machine.catalog.allows(caller, wish) {
+            true => Ok(()),
+            false => Err(otherwise.because(crate::access::denied(name_of(caller), wish))),
+        }
+    }
+}
+
+fn name_of(caller: Option<&Caller>) -> &str {
+    caller.map_or(crate::ANONYMOUS, |caller| &caller.name)
+}
+
+impl Machine {
+    /// Groups and compacted partitions.
+    #[must_use]
+    pub fn kafka(&self) -> &State {
+        &self.kafka
+    }
+
+    /// Nothing of an entry is applied before all of its commands can be.
+    pub(crate) fn require_kafka(&self, requests: &[Request], world: &mut World<'_>) -> Result<(), Stop> {
+        for request in requests {
+            if let Operation::Produce { produce } = &request.operation
+                && let Some(Source::Commands { application }) = self.catalog.source(&produce.topic)
+            {
+                self.require_code_of(application, world)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn apply_kafka(
+        &mut self,
+        index: Index,
+        requests: Vec<Request>,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        self.trail.clear();
+        let mut entry = Applying::new(self, index, world);
+        let mut answers = Vec::with_capacity(requests.len());
+        for (place, Request { caller, operation }) in requests.into_iter().enumerate() {
+            let caller = caller.as_ref();
+            let done = match operation {
+                Operation::NewProducer => entry.new_producer(place, caller),
+                Operation::Produce { produce } => entry.produce(caller, produce),
+                Operation::Group { group, step } => entry.step_group(caller, &group, step),
+            };
+            let answer = match done {
+                Ok(number) => Ok(number),
+                Err(Undone::Refused(refusal)) => Err(refusal),
+                Err(Undone::Stop(stop)) => return Err(stop),
+            };
+            (Code::of(&answer).0, *answer.as_ref().unwrap_or(&0)).encode(&mut entry.machine.trail);
+            answers.push(answer);
+        }
+        self.end_commands(world);
+        Ok(Decision::Answered(answers))
+    }
+}

@@ -1,0 +1,66 @@
+//! A batch comes to a partition.
+
+use bytes::Bytes;
+
+use super::{Applying, Code, Load, Produce, Source, Undone};
+use crate::codec::put_bytes;
+use crate::{Caller, Offset, Right, Wish};
+
+impl Applying<'_, '_> {
+    pub(super) fn produce(&mut self, caller: Option<&Caller>, produce: Produce) -> Result<u64, Undone> {
+        let Produce {
+            topic,
+            partition,
+            sequenced,
+            load,
+        } = produce;
+        let catalog = self.machine.catalog.clone();
+        let found = catalog
+            .source(&topic)
+            .and_then(|source| Some((source, source.stream(partition)?)));
+        let (source, stream) = found.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let count = match &load {
+            Load::Batch { count, .. } => *count,
+            Load::Records { records } => records.len() as u32,
+        };
+        let append = |entry: &mut Self| {
+            if let Source::Plain(_) = source {
+                entry.require(
+                    caller,
+                    &Wish::with(Right::Produce, &topic),
+                    Code::TOPIC_AUTHORIZATION_FAILED,
+                )?;
+            }
+            match (source, load) {
+                (Source::Commands { application }, Load::Records { records }) => {
+                    entry.run_commands(caller, application, &records)
+                }
+                (Source::Plain(topic), Load::Records { records }) if topic.is_compacted() => {
+                    entry.append_records(topic, &stream, records)
+                }
+                (Source::Plain(topic), Load::Batch { bytes, .. }) if !topic.is_compacted() => {
+                    Ok(entry.append_batch(stream, count, bytes))
+                }
+                // The name has come to mean something else since the node looked: the client asks again.
+                _ => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
+            }
+        };
+        let base = match sequenced {
+            Some(sequenced) => self.once(caller, (&topic, partition), (sequenced, count), append)?,
+            None => append(self)?,
+        };
+        Ok(base.0)
+    }
+
+    fn append_batch(&mut self, stream: String, count: u32, batch: Bytes) -> Offset {
+        // The bytes are those of the entry, so nodes need to compare no more than where they go.
+        put_bytes(stream.as_bytes(), &mut self.machine.trail);
+        let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
+        self.world.txn.emit_batch(&stream, base, batch);
+        self.machine
+            .position
+            .streams
+            .insert(stream, Offset(base.0 + u64::from(count)));
+        base
+    }
+}

@@ -1,0 +1,139 @@
+//! Idempotent producers. Unlike a session, a producer's sequences have no gaps: a batch that has overtaken another one is refused.
+
+use super::cleaning::Expiry;
+use super::rows::{Kind, Page, scan};
+use super::{Applying, Code, Sequenced, Undone, name_of};
+use crate::{Caller, Offset, StateError, TimeMs, limits, record};
+
+/// Sequences are 31 bits wide, and go on with 0.
+const SEQUENCE_MASK: u32 = i32::MAX as u32;
+
+struct Producer {
+    principal: String,
+    /// When it has written last.
+    used: TimeMs,
+    /// Whether all that it has written is known. One that had expired goes on with whichever sequence it has come to.
+    is_whole: bool,
+}
+record!(Producer {
+    principal,
+    used,
+    is_whole
+});
+
+/// A batch that was appended. The last ones of each producer and partition are kept, all of one epoch.
+struct Appended {
+    epoch: u16,
+    first: u32,
+    count: u32,
+    base: Offset,
+}
+record!(Appended {
+    epoch,
+    first,
+    count,
+    base
+});
+
+impl Applying<'_, '_> {
+    pub(super) fn new_producer(&mut self, place: usize, caller: Option<&Caller>) -> Result<u64, Undone> {
+        let number = self
+            .index
+            .0
+            .wrapping_mul(limits::ENTRY_COMMANDS_MAX as u64)
+            .wrapping_add(place as u64);
+        // So that a producer of another cluster is not taken for one of this.
+        let id = (number ^ self.machine.catalog.cluster.id.0) & (i64::MAX as u64);
+        self.note_use(id, caller, true)?;
+        self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
+        Ok(id)
+    }
+
+    fn note_use(&mut self, id: u64, caller: Option<&Caller>, is_whole: bool) -> Result<(), StateError> {
+        let (principal, used) = (name_of(caller).to_owned(), self.machine.time());
+        self.put(
+            &Kind::Producer.key(&[&id.to_be_bytes()]),
+            &Producer {
+                principal,
+                used,
+                is_whole,
+            },
+        )
+    }
+
+    /// The offset of a batch: that of the first time, where it is a retry, and else what `append` gives.
+    pub(super) fn once(
+        &mut self,
+        caller: Option<&Caller>,
+        (topic, partition): (&str, u32),
+        (
+            Sequenced {
+                producer: id,
+                epoch,
+                first,
+            },
+            count,
+        ): (Sequenced, u32),
+        append: impl FnOnce(&mut Self) -> Result<Offset, Undone>,
+    ) -> Result<Offset, Undone> {
+        let known: Option<Producer> = self.get(&Kind::Producer.key(&[&id.to_be_bytes()]))?;
+        if known.as_ref().is_some_and(|known| known.principal != name_of(caller)) {
+            return Err(Code::INVALID_PRODUCER_ID_MAPPING
+                .because("the producer id is another principal's")
+                .into());
+        }
+        let is_whole = known.as_ref().is_some_and(|known| known.is_whole);
+        // By the topic's name: a producer counts on when its topic is created again.
+        let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
+        let mut batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
+        if let Some(retried) = batches
+            .iter()
+            .find(|batch| (batch.epoch, batch.first, batch.count) == (epoch, first, count))
+        {
+            return Ok(retried.base);
+        }
+        let expected = match batches.last() {
+            Some(last) if epoch < last.epoch => return Err(Code::INVALID_PRODUCER_EPOCH.into()),
+            Some(last) if epoch == last.epoch => last.first.wrapping_add(last.count) & SEQUENCE_MASK,
+            None if !is_whole => first,
+            Some(_) | None => 0,
+        };
+        if first != expected {
+            let why = format!("the batch begins with sequence {first}, and {expected} is next");
+            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.because(why).into());
+        }
+        let base = append(self)?;
+        batches.retain(|batch| batch.epoch == epoch);
+        batches.push(Appended {
+            epoch,
+            first,
+            count,
+            base,
+        });
+        batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_KEPT));
+        self.put(&key, &batches)?;
+        match known {
+            Some(known) if known.used == self.machine.time() => return Ok(base),
+            Some(_) => {}
+            None => drop(self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?),
+        }
+        self.note_use(id, caller, is_whole)?;
+        Ok(base)
+    }
+
+    pub(super) fn expire_producer(&mut self, id: u64) -> Result<(), StateError> {
+        let key = Kind::Producer.key(&[&id.to_be_bytes()]);
+        let used = self
+            .get::<Producer>(&key)?
+            .map(|producer| producer.used)
+            .unwrap_or_default();
+        if let left @ 1.. = self.left_ms(used, limits::PRODUCER_IDLE_MS_MAX) {
+            return self.expire_in(left, &Expiry::Producer { id }).map(drop);
+        }
+        let prefix = Kind::Batches.key(&[&id.to_be_bytes()]);
+        for (rest, _) in scan::<Vec<Appended>>(&*self.world.txn, &prefix, &[], Page::ALL)? {
+            self.delete(&[&prefix, &rest[..]].concat())?;
+        }
+        self.delete(&key)
+    }
+}

@@ -1,0 +1,142 @@
+//! The table in which all of this lies, and what is held in memory beside it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Applying, Extent, Group};
+use crate::apply::replace_row;
+use crate::codec::Codec;
+use crate::machine::{KAFKA_TABLE, decode};
+use crate::{Row, Shape, StateError, StateRead, TimeMs, limits};
+
+/// The first byte of a key, and what follows it.
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    /// The group's name.
+    Group = 1,
+    /// The stream of a compacted partition.
+    Extent = 2,
+    /// Such a stream, a zero, and an offset.
+    Record = 3,
+    /// Such a stream, a zero, and SHA-256 of a record's key.
+    Newest = 4,
+    /// The producer's id.
+    Producer = 5,
+    /// The producer's id, a partition, and its topic.
+    Batches = 6,
+    /// A time, and what may expire then.
+    Expiry = 7,
+}
+
+impl Kind {
+    pub(super) fn key(self, parts: &[&[u8]]) -> Vec<u8> {
+        let mut key = vec![self as u8];
+        parts.iter().for_each(|part| key.extend_from_slice(part));
+        key
+    }
+}
+
+/// What nodes look at all the time, as of one index. Clones share it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct State {
+    /// By name.
+    pub groups: Arc<BTreeMap<String, Arc<Group>>>,
+    /// Compacted partitions that were written to, by stream.
+    pub extents: Arc<BTreeMap<String, Extent>>,
+    pub(super) expiry_next: Option<TimeMs>,
+}
+
+impl State {
+    pub(crate) fn load(rows: &dyn StateRead) -> Result<State, StateError> {
+        let groups = by_name(rows, Kind::Group)?.into_iter();
+        Ok(State {
+            groups: Arc::new(groups.map(|(name, group)| (name, Arc::new(group))).collect()),
+            extents: Arc::new(by_name(rows, Kind::Extent)?),
+            expiry_next: super::cleaning::expiry_next(rows)?,
+        })
+    }
+}
+
+fn by_name<T: Codec>(rows: &dyn StateRead, kind: Kind) -> Result<BTreeMap<String, T>, StateError> {
+    let found = scan(rows, &kind.key(&[]), &[], Page::ALL)?.into_iter();
+    Ok(found
+        .map(|(name, value)| (String::from_utf8_lossy(&name).into_owned(), value))
+        .collect())
+}
+
+/// A scan ends with the row that reaches either.
+#[derive(Clone, Copy)]
+pub(super) struct Page {
+    pub rows: usize,
+    pub bytes: usize,
+}
+
+impl Page {
+    pub const ONE: Page = Page { rows: 1, bytes: 0 };
+    pub const ALL: Page = Page {
+        rows: usize::MAX,
+        bytes: usize::MAX,
+    };
+    /// What one entry cleans.
+    pub const STEP: Page = Page {
+        rows: limits::PURGE_ROWS_MAX,
+        bytes: limits::SCAN_BYTES_MAX,
+    };
+}
+
+/// Rows under a prefix, each with the rest of its key, from the rest `from` on.
+pub(super) fn scan<T: Codec>(
+    rows: &dyn StateRead,
+    prefix: &[u8],
+    from: &[u8],
+    page: Page,
+) -> Result<Vec<(Bytes, T)>, StateError> {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    rows.scan(KAFKA_TABLE, &[prefix, from].concat(), None, false, &mut |key, row| {
+        let Some(rest) = key.strip_prefix(prefix) else {
+            return false;
+        };
+        bytes += row.document.len();
+        found.push(decode(key, &row.document).map(|value| (Bytes::copy_from_slice(rest), value)));
+        found.len() < page.rows && bytes < page.bytes
+    })?;
+    found.into_iter().collect()
+}
+
+/// The number with which the rest of a key begins.
+pub(super) fn number_in(rest: &[u8]) -> u64 {
+    u64::from_be_bytes(rest.first_chunk().copied().unwrap_or_default())
+}
+
+impl Applying<'_, '_> {
+    pub(super) fn get<T: Codec>(&self, key: &[u8]) -> Result<Option<T>, StateError> {
+        let row = self.world.txn.get(KAFKA_TABLE, key)?;
+        row.map(|row| decode(key, &row.document)).transpose()
+    }
+
+    pub(super) fn put(&mut self, key: &[u8], value: &impl Codec) -> Result<(), StateError> {
+        let row = Row {
+            shape: Shape(0),
+            document: value.to_bytes().into(),
+        };
+        replace_row(
+            &mut self.machine.position.digest,
+            self.world.txn,
+            KAFKA_TABLE,
+            key,
+            Some(row),
+        )
+    }
+
+    pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), StateError> {
+        replace_row(
+            &mut self.machine.position.digest,
+            self.world.txn,
+            KAFKA_TABLE,
+            key,
+            None,
+        )
+    }
+}

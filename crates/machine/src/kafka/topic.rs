@@ -1,0 +1,252 @@
+//! Plain topics: created, configured, grown, trimmed and deleted.
+
+use std::collections::BTreeMap;
+
+use super::source::{COMMANDS, REPLIES};
+use super::{Applying, config};
+use crate::{
+    Catalog, Decision, Index, Machine, Offset, Right, Stop, TrimStreams, Wish, World, limits, record, refused, variants,
+};
+
+/// A topic without any code.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Topic {
+    /// Its name.
+    pub name: String,
+    /// The entry that created it.
+    pub id: Index,
+    /// How many partitions it has.
+    pub partitions: u32,
+    /// What was set.
+    pub configs: BTreeMap<String, String>,
+}
+record!(Topic {
+    name,
+    id,
+    partitions,
+    configs
+});
+
+impl Topic {
+    /// The stream of a partition, as in `57-orders.0`. With the id in it, a topic that is created again begins at offset 0.
+    #[must_use]
+    pub fn stream(&self, partition: u32) -> String {
+        let name = self.name.get(..limits::NAME_BYTES_MAX).unwrap_or(&self.name);
+        format!("{}-{}.{partition}", self.id, name.to_ascii_lowercase())
+    }
+
+    /// Those of all partitions.
+    pub fn streams(&self) -> impl Iterator<Item = String> {
+        (0..self.partitions).map(|partition| self.stream(partition))
+    }
+
+    /// Whether Kafka allows that name.
+    #[must_use]
+    pub fn is_name(name: &str) -> bool {
+        let is_legal = name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        is_legal && name.len() <= limits::TOPIC_NAME_BYTES_MAX && !matches!(name, "" | "." | "..")
+    }
+}
+
+/// Changes a plain topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangeTopic {
+    /// Its name.
+    pub topic: String,
+    /// How.
+    pub step: TopicStep,
+}
+record!(ChangeTopic { topic, step });
+
+/// What can happen to a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TopicStep {
+    /// It comes to be.
+    Create {
+        /// With so many partitions.
+        partitions: u32,
+        /// None: the default.
+        configs: BTreeMap<String, Option<String>>,
+    },
+    /// It changes.
+    Alter {
+        /// More partitions than it has; none: as many.
+        partitions: Option<u32>,
+        /// None: the default again. Others stay.
+        configs: BTreeMap<String, Option<String>>,
+    },
+    /// The oldest records of a partition go.
+    Trim {
+        /// Which.
+        partition: u32,
+        /// The first record that stays.
+        before: Offset,
+    },
+    /// It goes, with its records and the offsets in it.
+    Delete,
+}
+variants!(TopicStep {
+    1 Create { partitions, configs },
+    2 Alter { partitions, configs },
+    3 Trim { partition, before },
+    4 Delete {},
+});
+
+impl ChangeTopic {
+    /// The topic as this entry at `index` would make or find it.
+    ///
+    /// # Errors
+    /// The refusal that it would get.
+    pub fn outcome(&self, catalog: &Catalog, index: Index) -> Result<Topic, Decision> {
+        let name = &self.topic;
+        match (&self.step, catalog.topics.get(name)) {
+            (TopicStep::Create { partitions, configs }, _) => {
+                check_new(catalog, name)?;
+                let empty = Topic {
+                    name: name.clone(),
+                    id: index,
+                    ..Topic::default()
+                };
+                altered(catalog, empty, Some(*partitions), configs)
+            }
+            (_, None) if catalog.source(name).is_some() => Err(refused(
+                "topic_invalid",
+                format!("{name} belongs to an application, and changes with it"),
+            )),
+            (_, None) => Err(refused(
+                "unknown_topic",
+                format!("there is no topic {name:?}: seachange topic list shows those there are"),
+            )),
+            (TopicStep::Alter { partitions, configs }, Some(before)) => {
+                let topic = altered(catalog, before.clone(), *partitions, configs)?;
+                if topic.is_compacted() != before.is_compacted() {
+                    let why = "whether a topic is compacted is fixed when it is created: create another one, and copy the records";
+                    return Err(refused("topic_config_invalid", why));
+                }
+                Ok(topic)
+            }
+            (TopicStep::Trim { .. } | TopicStep::Delete, Some(topic)) => Ok(topic.clone()),
+        }
+    }
+
+    /// The right that it takes.
+    #[must_use]
+    pub fn wish(&self) -> Wish<'_> {
+        match self.step {
+            TopicStep::Create { .. } => Wish::with(Right::Create, &self.topic),
+            TopicStep::Alter { .. } | TopicStep::Trim { .. } | TopicStep::Delete => {
+                Wish::with(Right::Manage, &self.topic)
+            }
+        }
+    }
+
+    /// For the audit: these words stay.
+    pub(crate) fn detail(&self) -> String {
+        let verb = match self.step {
+            TopicStep::Create { .. } => "create",
+            TopicStep::Alter { .. } => "alter",
+            TopicStep::Trim { .. } => "trim",
+            TopicStep::Delete => "delete",
+        };
+        format!("{verb} {}", self.topic)
+    }
+}
+
+fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
+    if catalog.source(name).is_some() {
+        return Err(refused("topic_exists", format!("there is a topic {name} already")));
+    }
+    if !Topic::is_name(name) || name.ends_with(COMMANDS) || name.ends_with(REPLIES) {
+        let most = limits::TOPIC_NAME_BYTES_MAX;
+        let why = format!(
+            "{name:?} can name no topic: use 1 to {most} of A-Z a-z 0-9 . _ -, not ending in {COMMANDS} or {REPLIES}"
+        );
+        return Err(refused("topic_invalid", why));
+    }
+    Ok(())
+}
+
+fn altered(
+    catalog: &Catalog,
+    mut topic: Topic,
+    partitions: Option<u32>,
+    configs: &BTreeMap<String, Option<String>>,
+) -> Result<Topic, Decision> {
+    if let Some(wanted) = partitions {
+        let (has, most) = (topic.partitions, limits::PARTITIONS_MAX);
+        let free = most.saturating_sub(catalog.topics.values().map(|topic| topic.partitions).sum());
+        if wanted <= has {
+            let why = format!("partitions can only be added: ask for more than {has}");
+            return Err(refused("topic_partitions_invalid", why));
+        }
+        if wanted - has > free {
+            let why = format!(
+                "a cluster has {most} partitions at most, and {free} are free: ask for fewer, or delete a topic"
+            );
+            return Err(refused("topic_partitions_invalid", why));
+        }
+        topic.partitions = wanted;
+    }
+    for (name, value) in configs {
+        let value = value.as_ref().map(|value| config::checked(name, value)).transpose();
+        match value.map_err(|why| refused("topic_config_invalid", why))? {
+            Some(value) => topic.configs.insert(name.clone(), value),
+            None => topic.configs.remove(name),
+        };
+    }
+    Ok(topic)
+}
+
+impl Machine {
+    pub(crate) fn change_topic(
+        &mut self,
+        index: Index,
+        asked: &ChangeTopic,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let topic = match asked.outcome(&self.catalog, index) {
+            Ok(topic) => topic,
+            Err(refusal) => return Ok(refusal),
+        };
+        match asked.step {
+            TopicStep::Create { .. } | TopicStep::Alter { .. } => {
+                drop(self.catalog_mut().topics.insert(topic.name.clone(), topic))
+            }
+            TopicStep::Trim { partition, before } => {
+                let starts = [(topic.stream(partition), before)].into();
+                return self.trim_streams(index, TrimStreams { starts }, world);
+            }
+            TopicStep::Delete => {
+                // The rows of a compacted one go step by step, once it is gone.
+                for stream in topic.streams() {
+                    self.consumers.remove_all(&stream);
+                    if let Some(end) = self.position.streams.get(&stream).copied() {
+                        self.stream_starts_mut().insert(stream, end);
+                    }
+                }
+                self.catalog_mut().topics.remove(&topic.name);
+            }
+        }
+        Ok(Decision::Done { index })
+    }
+
+    /// Has a stream begin later, wherever its records lie.
+    pub(crate) fn start_at(
+        &mut self,
+        index: Index,
+        stream: String,
+        start: Offset,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        match self.kafka.extents.get(&stream).cloned() {
+            Some(mut extent) => {
+                extent.start = start;
+                Applying::new(self, index, world).keep_extent(&stream, extent)?;
+            }
+            None => drop(self.stream_starts_mut().insert(stream, start)),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,27 @@
+//! The leader compacts topics, and lets producers, groups and tombstones expire.
+
+use machine::Body;
+use machine::kafka::Cleaning;
+
+use super::{Due, Duty, Look};
+
+#[derive(Default)]
+pub(super) struct Cleaner {
+    /// The partition whose turn it was last.
+    last: String,
+}
+
+impl Duty for Cleaner {
+    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
+        let step = look.facts.kafka.cleaning(look.catalog(), look.log_time, &self.last)?;
+        if let Cleaning::Compact { stream, .. } = &step {
+            self.last.clone_from(stream);
+        }
+        Some(Due::new(Body::CleanTopics(step), "cleaning topics"))
+    }
+
+    /// Its steps are small, and must keep up with the producers.
+    fn entries_max(&self) -> usize {
+        16
+    }
+}

@@ -1,0 +1,119 @@
+//! `seachange topic`: plain topics of Kafka's clients.
+
+use client::wire::{TopicChanged, TopicRequest};
+use environment::Environment;
+
+use crate::connection::{ClusterFlags, explain};
+use crate::output;
+
+/// Commands of `topic`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the plain topics; the streams of applications are topics too, and stream list shows those
+    #[command(after_help = "Example:\n  seachange topic list")]
+    List(ClusterFlags),
+    /// Create a topic; it keeps records for seven days unless retention.ms says otherwise
+    #[command(after_help = "Example:\n  seachange topic create orders --partitions 6 --config cleanup.policy=compact")]
+    Create(Shape),
+    /// Give a topic more partitions, or other configs
+    #[command(after_help = "Example:\n  seachange topic alter orders --config retention.ms=-1")]
+    Alter(Shape),
+    /// Delete a topic for good, with its records and the offsets in it
+    #[command(after_help = "Example:\n  seachange topic delete orders")]
+    Delete(Named),
+}
+
+/// Which topic.
+#[derive(Debug, clap::Args)]
+pub struct Named {
+    /// The topic's name
+    pub topic: String,
+    /// Where the cluster is.
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `topic create` and `topic alter`.
+#[derive(Debug, clap::Args)]
+pub struct Shape {
+    /// How many partitions it is to have [default: one, or as many as it has]
+    #[arg(long, value_name = "COUNT")]
+    pub partitions: Option<u32>,
+    /// A config by Kafka's name; without a value, its default
+    #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
+    pub config: Vec<(String, String)>,
+    /// Which topic.
+    #[command(flatten)]
+    pub named: Named,
+}
+
+fn config(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write it as in retention.ms=86400000")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
+}
+
+impl Shape {
+    fn request(&self) -> TopicRequest {
+        TopicRequest {
+            partitions: self.partitions,
+            configs: self.config.iter().cloned().collect(),
+        }
+    }
+}
+
+impl Named {
+    fn tell(&self, done: &str, changed: Result<TopicChanged, client::Error>) -> anyhow::Result<()> {
+        let changed = changed.map_err(explain)?;
+        match self.cluster.json {
+            true => output::json(&changed),
+            false => output::line(format!("topic {} is {done}, since index {}", self.topic, changed.index)),
+        }
+    }
+}
+
+impl Command {
+    /// Runs it.
+    ///
+    /// # Errors
+    /// The cluster refused, or gave no answer.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = |named: &Named| named.cluster.admin(&environment);
+        match &self {
+            Command::List(cluster) => list(cluster, &environment).await,
+            Command::Create(shape @ Shape { named, .. }) => named.tell(
+                "created",
+                admin(named)?.create_topic(&named.topic, &shape.request()).await,
+            ),
+            Command::Alter(shape @ Shape { named, .. }) => named.tell(
+                "changed",
+                admin(named)?.alter_topic(&named.topic, &shape.request()).await,
+            ),
+            Command::Delete(named) => named.tell("deleted", admin(named)?.delete_topic(&named.topic).await),
+        }
+    }
+}
+
+async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let topics = cluster.admin(environment)?.topics().await.map_err(explain)?.topics;
+    if cluster.json {
+        return topics.iter().try_for_each(output::json);
+    }
+    if topics.is_empty() {
+        return output::line("There are no plain topics: seachange topic create NAME makes one.");
+    }
+    let mut rows = vec![["topic", "partitions", "bytes", "configs"].map(str::to_owned).to_vec()];
+    rows.extend(topics.into_iter().map(|topic| {
+        let configs: Vec<String> = topic
+            .configs
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        vec![
+            topic.name,
+            topic.partitions.len().to_string(),
+            output::grouped(topic.bytes),
+            configs.join(" "),
+        ]
+    }));
+    output::line(output::columns(&rows))
+}

@@ -1,0 +1,132 @@
+//! Kafka's protocol, request by request. Real clients run in `testing/kafka`.
+
+mod bad_input;
+mod records;
+
+use bytes::Bytes;
+use environment::Stream;
+use kafka::Call;
+use kafka::batch::{self, Batch};
+use kafka::messages::*;
+use machine::kafka::{Record, Sequenced};
+use machine::{Offset, TimeMs};
+use seachange::local_cluster::LocalCluster;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::binary::{CommandLine, program};
+
+const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];
+
+/// A cluster with a topic `t` that keeps everything, and a connection to its leader.
+async fn start(nodes: usize) -> (LocalCluster, CommandLine, Connection) {
+    let cluster = LocalCluster::start_with(program(), nodes, &PORT, environment::real::environment())
+        .await
+        .unwrap();
+    let line = CommandLine::of(&cluster);
+    line.ok(&[
+        "topic",
+        "create",
+        "t",
+        "--partitions",
+        "2",
+        "--config",
+        "retention.ms=-1",
+    ]);
+    let leader = Connection::to_leader(&cluster).await;
+    (cluster, line, leader)
+}
+
+struct Connection(Box<dyn Stream>);
+
+impl Connection {
+    async fn to(cluster: &LocalCluster, node: usize) -> Connection {
+        let address = cluster.nodes()[node].kafka().unwrap();
+        Connection(environment::real::environment().network.connect(address).await.unwrap())
+    }
+
+    /// Once that has its address in the log.
+    async fn to_leader(cluster: &LocalCluster) -> Connection {
+        loop {
+            let node = cluster.leader().await.unwrap();
+            let mut connection = Connection::to(cluster, node).await;
+            let named = connection.call(&FindCoordinator::default()).await.endpoint;
+            if cluster.nodes()[node].kafka() == Some(&format!("{}:{}", named.host, named.port)) {
+                return connection;
+            }
+        }
+    }
+
+    /// The next frame; none where the node closes the connection.
+    async fn say(&mut self, bytes: &[u8]) -> Option<Bytes> {
+        self.0.write_all(bytes).await.ok()?;
+        let mut frame = vec![0; self.0.read_u32().await.ok()? as usize];
+        self.0.read_exact(&mut frame).await.ok()?;
+        Some(frame.into())
+    }
+
+    async fn call<C: Call>(&mut self, request: &C) -> C::Response {
+        kafka::response::<C>(self.say(&kafka::frame(1, request)).await.unwrap())
+            .unwrap()
+            .1
+    }
+
+    async fn produce(&mut self, topic: &str, batch: Bytes) -> Produced {
+        self.call(&produce(topic, batch)).await.topics.remove(0).1.remove(0)
+    }
+
+    async fn fetch(&mut self, request: &Fetch) -> FetchedPartition {
+        self.call(request).await.topics.remove(0).1.remove(0)
+    }
+}
+
+fn produce(topic: &str, batch: Bytes) -> Produce {
+    Produce {
+        acks: -1,
+        topics: vec![(topic.into(), vec![(0, batch)])],
+        ..Default::default()
+    }
+}
+
+fn fetch(topic: &str, offset: i64) -> Fetch {
+    let bytes_max = i32::MAX;
+    Fetch {
+        bytes_max,
+        topics: vec![(
+            topic.into(),
+            vec![FetchPartition {
+                offset,
+                bytes_max,
+                ..Default::default()
+            }],
+        )],
+        ..Default::default()
+    }
+}
+
+/// Keys and values, a millisecond apart from `time` on.
+fn batch_of(records: &[(&str, &str)], time: u64, sequenced: Option<Sequenced>) -> Bytes {
+    let records = (0..).zip(records).map(|(place, (key, value))| {
+        let [key, value] = [key, value].map(|text| Some(text.to_string().into()));
+        (
+            Offset(place),
+            Record {
+                time: TimeMs(time + place),
+                key,
+                value,
+                headers: Vec::new(),
+            },
+        )
+    });
+    batch::encode(&records.collect::<Vec<_>>(), sequenced)
+}
+
+/// Each record as its offset and its value.
+fn values(mut fetched: FetchedPartition) -> Vec<String> {
+    let mut values = Vec::new();
+    while !fetched.batches.is_empty() {
+        for (offset, record) in Batch::take(&mut fetched.batches).unwrap().records().unwrap() {
+            values.push(format!("{offset} {}", String::from_utf8_lossy(&record.value.unwrap())));
+        }
+    }
+    values
+}

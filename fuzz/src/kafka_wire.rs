@@ -1,0 +1,49 @@
+//! What Kafka's clients send.
+
+use bytes::Bytes;
+use credentials::scram::{Exchange, Keys};
+use kafka::batch::{self, Batch};
+use kafka::{Header, Reader, Request};
+
+/// A request without its length, a record batch, and the two messages of SCRAM with a line break between them.
+pub fn kafka(bytes: &[u8]) {
+    let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
+    if let Ok(header) = Header::read(&mut reader)
+        && let Ok(request) = Request::read(&header, &mut reader)
+    {
+        let mut again = Vec::new();
+        request.write(&mut again, header.version);
+        assert_eq!(Request::read(&header, &mut Reader::new(again.into())), Ok(request));
+    }
+    if let Ok(taken) = Batch::take(&mut batch::sealed(bytes.to_vec()))
+        && let Ok(latest) = taken.check()
+    {
+        // A batch that is taken and that the store cannot read would stop every node.
+        let mut kept = taken.stamped(latest.unwrap_or_default(), latest.is_none()).to_vec();
+        kept[..8].fill(0);
+        assert_eq!(
+            store::streams::batch::check(&kept).map(|header| header.count),
+            Ok(taken.count())
+        );
+        if let Ok(records) = taken.records() {
+            assert_eq!(
+                Batch::take(&mut batch::encode(&records, None)).and_then(|again| again.records()),
+                Ok(records)
+            );
+        }
+    }
+    if let Some((first, last)) = String::from_utf8_lossy(bytes).split_once('\n')
+        && let Some(exchange) = Exchange::begin(first, "nonce")
+    {
+        assert_eq!(
+            exchange.finish(
+                last,
+                &Keys {
+                    stored: [0; 32],
+                    server: [0; 32]
+                }
+            ),
+            None
+        );
+    }
+}

@@ -1,0 +1,5 @@
+//! See [`fuzz::kafka`].
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::kafka(bytes));

@@ -1,0 +1,19 @@
+"""confluent-kafka, as programs.py describes it."""
+
+import sys
+
+from confluent_kafka import Consumer, Producer
+
+brokers, topic, *group = sys.argv[1:]
+if group:
+    consumer = Consumer({"bootstrap.servers": brokers, "group.id": group[0], "auto.offset.reset": "earliest"})
+    consumer.subscribe([topic])
+    while True:
+        if (record := consumer.poll(1)) and not record.error():
+            print(record.key().decode(), record.value().decode(), sep="|", flush=True)
+producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True, "compression.type": "zstd"})
+for line in sys.stdin:
+    key, value = line.strip().split("|")
+    producer.produce(topic, value, key)
+    producer.poll(0)
+sys.exit(producer.flush())

@@ -1,0 +1,30 @@
+"""One small program for each client that is installed.
+
+With brokers and a topic it produces the lines `KEY|VALUE` of its input, idempotently. With a group as well it consumes, and prints
+such lines.
+"""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent / "clients"
+PROGRAMS = {
+    "confluent-kafka": [sys.executable, HERE / "with_confluent.py"],
+    "kafka-python": [sys.executable, HERE / "with_kafka_python.py"],
+}
+if shutil.which("kcat"):
+    PROGRAMS["kcat"] = ["kcat", "-q", "-E", "-K|"]
+if Path(os.environ.get("NODE_PATH", ""), "kafkajs").exists():
+    PROGRAMS["kafkajs"] = ["node", HERE / "with_kafkajs.js"]
+if jars := os.environ.get("KAFKA_CLASSPATH"):
+    PROGRAMS["java"] = ["java", "-XX:TieredStopAtLevel=1", "-cp", jars, HERE / "WithJava.java"]
+
+
+def command(client: str, brokers: str, topic: str, *group: str) -> list:
+    if client != "kcat":
+        return [*PROGRAMS[client], brokers, topic, *group]
+    if group:
+        return [*PROGRAMS[client], "-b", brokers, "-u", "-X", "auto.offset.reset=earliest", "-G", *group, topic]
+    return [*PROGRAMS[client], "-b", brokers, "-P", "-z", "lz4", "-X", "enable.idempotence=true", "-t", topic]

@@ -1,0 +1,37 @@
+//! Kafka's own clients against the binary: `testing/kafka`.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::clients::bring;
+use crate::peers::done;
+
+const KAFKAJS: &str = "kafkajs@2.2.4";
+
+/// Brings the clients that can be had, and runs the tests; or the script of `testing/kafka` that is named.
+pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
+    let (tests, place) = (root.join("testing/kafka"), root.join("target/kafka"));
+    if let Err(why) = bring(&tests.join("requirements.txt"), &place, &place.join("python")) {
+        println!("kafka: skipped: the clients for Python cannot be had ({why:#})");
+        return Ok(());
+    }
+    let mut npm = Command::new("npm");
+    if let Err(why) = done(
+        npm.args(["install", "--silent", "--no-audit", KAFKAJS, "--prefix"])
+            .arg(&place),
+        "npm",
+    ) {
+        println!("kafka: without kafkajs ({why:#})");
+    }
+    let binary = std::env::var_os("SEACHANGE").unwrap_or_else(|| "target/debug/seachange".into());
+    let mut python = Command::new("python3");
+    python.arg("-B").current_dir(tests).env("SEACHANGE", root.join(binary));
+    python
+        .env("PYTHONPATH", place.join("python"))
+        .env("NODE_PATH", place.join("node_modules"));
+    match script {
+        [] => python.args(["-m", "unittest", "--verbose"]),
+        script => python.args(script),
+    };
+    done(&mut python, "Kafka's clients")
+}
