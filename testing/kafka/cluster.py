@@ -44,7 +44,9 @@ class Cluster:
         if name != "a":
             command += ["--join", self.nodes["a"]["peer"]]
         with open(self.place / f"{name}.log", "a") as log:
-            process = subprocess.Popen(command, cwd=self.place, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+            process = subprocess.Popen(
+                command, cwd=self.place, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log
+            )
         self.processes[name] = process
         self.nodes[name] = json.loads(process.stdout.readline())
         until(f"node {name}", lambda: sum(member["voter"] for member in self.status()["members"]) == len(self.nodes))
@@ -59,7 +61,9 @@ class Cluster:
 
     def attempt(self, *arguments: object) -> subprocess.CompletedProcess:
         command = [BINARY, *map(str, arguments), *self.credentials]
-        return subprocess.run(command, cwd=self.place, env={"SEACHANGE_AT": self.addresses("http")}, capture_output=True, text=True)
+        return subprocess.run(
+            command, cwd=self.place, env={"SEACHANGE_AT": self.addresses("http")}, capture_output=True, text=True
+        )
 
     def run(self, *arguments: object) -> str:
         done = self.attempt(*arguments)

@@ -27,7 +27,9 @@ class Traffic:
         self.client, self.sent, self.read, self.times = client, 0, [], []
         self.consumer = subprocess.Popen(command(client, brokers, client, client), stdout=subprocess.PIPE, **quiet)
         topics = (client, "flights.commands.in")
-        self.producers = [subprocess.Popen(command(client, brokers, topic), stdin=subprocess.PIPE, **quiet) for topic in topics]
+        self.producers = [
+            subprocess.Popen(command(client, brokers, topic), stdin=subprocess.PIPE, **quiet) for topic in topics
+        ]
         self.stop = threading.Event()
         for work in (self.write, self.listen):
             threading.Thread(target=work, daemon=True).start()
@@ -111,10 +113,14 @@ class Changes(unittest.TestCase):
                 else:
                     self.assertEqual(members_now[one.client], members[one.client])
                 for key in range(7):
-                    self.assertEqual([number for number in one.read if number % 7 == key], list(range(key, one.sent, 7)))
+                    self.assertEqual(
+                        [number for number in one.read if number % 7 == key], list(range(key, one.sent, 7))
+                    )
         # What kafkajs has written lies there once, too.
         reader = Consumer({"bootstrap.servers": cluster.addresses(), "group.id": "counting"})
         self.addCleanup(reader.close)
         for one in self.traffic:
-            self.assertEqual(sum(reader.get_watermark_offsets(TopicPartition(one.client, n))[1] for n in range(3)), one.sent)
+            self.assertEqual(
+                sum(reader.get_watermark_offsets(TopicPartition(one.client, n))[1] for n in range(3)), one.sent
+            )
         cluster.run("verify")

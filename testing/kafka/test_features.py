@@ -6,7 +6,16 @@ import unittest
 
 from cluster import APPS, Cluster, until
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
+from confluent_kafka.admin import (
+    AclBinding,
+    AclBindingFilter,
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewPartitions,
+    NewTopic,
+)
 from kafka import KafkaAdminClient
 from kafka import TopicPartition as Partition
 
@@ -36,7 +45,12 @@ class Features(unittest.TestCase):
         return {error.name() for error in errors if error}
 
     def consumer(self, topic: str, config: dict | None = None) -> Consumer:
-        own = {"group.id": "G.1", "auto.offset.reset": "earliest", "enable.auto.commit": False, "heartbeat.interval.ms": 100}
+        own = {
+            "group.id": "G.1",
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+            "heartbeat.interval.ms": 100,
+        }
         consumer = Consumer(self.config | own | (config or {}))
         self.addCleanup(consumer.close)
         consumer.subscribe([topic])
@@ -54,8 +68,13 @@ class Features(unittest.TestCase):
     def test_a_reply_has_the_correlation_id_of_its_command(self) -> None:
         self.cluster.run("app", "install", APPS / "ledger-1")
         headers = {"command": "open", "correlation-id": "7"}
-        self.assertFalse(self.produce("ledger.commands.in", ['{"id":"a","owner":"A","balance":1}'] * 2, key="a", headers=headers))
-        replies = [(reply.key(), json.loads(reply.value())["outcome"]) for reply in self.consumer("ledger.commands.out").consume(2, 60)]
+        self.assertFalse(
+            self.produce("ledger.commands.in", ['{"id":"a","owner":"A","balance":1}'] * 2, key="a", headers=headers)
+        )
+        replies = [
+            (reply.key(), json.loads(reply.value())["outcome"])
+            for reply in self.consumer("ledger.commands.out").consume(2, 60)
+        ]
         self.assertEqual(replies, [(b"7", "applied"), (b"7", "refused")])
         self.assertEqual(self.produce("ledger.commands.in", ["{}"], key="opne"), {"INVALID_RECORD"})
 
@@ -78,7 +97,9 @@ class Features(unittest.TestCase):
             return [(one.topic, one.offset) for one in listed.topic_partitions]
 
         self.produce("t", ["a", "b"])
-        only(self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions("G.1", [TopicPartition("t", 0, 1)])]))
+        only(
+            self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions("G.1", [TopicPartition("t", 0, 1)])])
+        )
         named = json.loads(self.cluster.run("consumer", "list", "--json"))
         self.assertEqual((named["name"], named["lag"]), ("G.1", 1))
         self.cluster.run("consumer", "reset", named["stream"], "G.1", "--to", "end")
@@ -131,22 +152,32 @@ class Features(unittest.TestCase):
 
         admin = AdminClient(self.config | password("PLAIN", (cluster.place / "admin").read_text().strip()))
         wanted = (("topic", "t", "write"), ("topic", "t", "read"), ("group", "G.", "read"))
-        acls = [AclBinding(kind, name, "prefixed", "User:bob", "*", operation, "allow") for kind, name, operation in wanted]
+        acls = [
+            AclBinding(kind, name, "prefixed", "User:bob", "*", operation, "allow") for kind, name, operation in wanted
+        ]
         for acl in acls:
             only(admin.create_acls([acl]))
         bobs = AclBindingFilter("any", None, "any", "User:bob", None, "any", "any")
         self.assertCountEqual(admin.describe_acls(bobs).result(), acls)
         for way in (
             {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": lambda _: (token, time.time() + 600)},
-            {"security.protocol": "SSL", "ssl.certificate.location": str(certs / "bob.crt"), "ssl.key.location": str(certs / "bob.key")},
+            {
+                "security.protocol": "SSL",
+                "ssl.certificate.location": str(certs / "bob.crt"),
+                "ssl.key.location": str(certs / "bob.key"),
+            },
             password("PLAIN", token),
             password("SCRAM-SHA-256", token),
         ):
-            self.assertEqual([self.produce(topic, ["a"], way) for topic in ("t", "other")], [set(), {"TOPIC_AUTHORIZATION_FAILED"}])
+            self.assertEqual(
+                [self.produce(topic, ["a"], way) for topic in ("t", "other")], [set(), {"TOPIC_AUTHORIZATION_FAILED"}]
+            )
         reader = self.consumer("t", way)
         self.assertEqual([record.value() for record in reader.consume(4, 60)], [b"a"] * 4)
         reader.close()
-        self.assertEqual(self.consumer("t", way | {"group.id": "H"}).poll(60).error().name(), "GROUP_AUTHORIZATION_FAILED")
+        self.assertEqual(
+            self.consumer("t", way | {"group.id": "H"}).poll(60).error().name(), "GROUP_AUTHORIZATION_FAILED"
+        )
         for mechanism in ("PLAIN", "SCRAM-SHA-256"):
             errors = []
             eve = Producer(self.config | password(mechanism, token + "0") | {"error_cb": errors.append})

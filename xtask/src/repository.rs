@@ -13,7 +13,7 @@ pub fn root() -> PathBuf {
 }
 
 /// What holds nothing of ours: what is built, what runs leave behind, and `.git`, which in a worktree is a file.
-const NOT_OURS: [&str; 3] = [".git", "target", "seachange-data"];
+const NOT_OURS: [&str; 5] = [".git", "target", "seachange-data", "corpus", "artifacts"];
 
 /// Every file of the repository as a path from its top with forward slashes, in order. A repository inside this one
 /// (a worktree) is not part of it.

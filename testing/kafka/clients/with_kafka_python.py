@@ -6,7 +6,9 @@ from kafka import KafkaConsumer, KafkaProducer
 
 brokers, topic, *group = sys.argv[1:]
 if group:
-    for record in KafkaConsumer(topic, bootstrap_servers=brokers.split(","), group_id=group[0], auto_offset_reset="earliest"):
+    for record in KafkaConsumer(
+        topic, bootstrap_servers=brokers.split(","), group_id=group[0], auto_offset_reset="earliest"
+    ):
         print(record.key.decode(), record.value.decode(), sep="|", flush=True)
 producer = KafkaProducer(bootstrap_servers=brokers.split(","), enable_idempotence=True, compression_type="gzip")
 for line in sys.stdin.buffer:

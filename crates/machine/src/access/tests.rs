@@ -131,10 +131,10 @@ fn the_roles_of_every_cluster_are_what_the_manual_says() {
         .collect();
     expect_test::expect![[r#"
         reader: see read query follow
-        client: see read query send follow consume
-        author: see read query send follow consume change
-        operator: see read query follow operate
-        admin: see read query send follow consume change operate administer
+        client: see read query send follow consume produce
+        author: see read query send follow consume change produce create manage
+        operator: see read query follow operate create manage
+        admin: see read query send follow consume change operate administer produce create manage
         gateway: see vouch
         cluster: see read query follow operate vouch"#]]
     .assert_eq(&all.join("\n"));

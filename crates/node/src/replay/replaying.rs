@@ -46,7 +46,7 @@ pub struct Step {
     pub index: Index,
     /// Its time in the log.
     pub time: TimeMs,
-    /// As it stands in the log; empty for the Raft library's own.
+    /// As it stands in the log; empty for the Raft library's own. One of Kafka's clients is given as the commands that it ran.
     pub payload: Bytes,
     /// A reply for each command, in order.
     pub replies: Vec<Reply>,
@@ -202,13 +202,15 @@ impl Replay {
         let payload = instead.unwrap_or_else(|| step.payload.clone());
         let (output, events) = self.player.apply(index, &payload)?;
         step.events = events;
+        let is_answered = matches!(output, Output::Decision(Decision::Answered(_)));
         let is_done = matches!(output, Output::Decision(Decision::Done { .. }));
         match output {
             Output::Replies(replies) => step.replies = replies,
             Output::Decision(_) | Output::Void => {}
         }
         match control.map(|entry| entry.body.apart().1) {
-            Some(Body::RunTimers(_) | Body::Kafka(_)) => step.timers = self.player.machine.commands_run().to_vec(),
+            Some(Body::Kafka(_)) if is_answered => self.show_as_requests(step),
+            Some(Body::RunTimers(_)) => step.timers = self.player.machine.commands_run().to_vec(),
             Some(Body::MarkDigest) => self.marks.extend(self.player.machine.marked()),
             Some(Body::ReportDigest(report)) => {
                 step.proofs.extend(self.marks.get(&report.mark).map(|ours| Proof {
@@ -226,6 +228,15 @@ impl Replay {
             Some(_) | None => {}
         }
         Ok(())
+    }
+
+    /// Commands that came as Kafka's records are counted, compared and recorded as all others.
+    fn show_as_requests(&self, step: &mut Step) {
+        let (machine, index) = (&self.player.machine, step.index);
+        let (requests, outcomes): (Vec<_>, Vec<_>) = machine.commands_run().iter().cloned().unzip();
+        let (time, body) = (machine.time(), Body::RequestsBy(machine::RequestsBy(requests)));
+        step.payload = Entry { time, body }.to_bytes().into();
+        step.replies = outcomes.into_iter().map(|outcome| Reply { index, outcome }).collect();
     }
 
     /// A purge deletes so many rows an entry: the first of several is told of, and the last one by what it changes.

@@ -592,8 +592,8 @@ async fn a_byte_that_flips_while_a_stream_is_read_is_never_given_out() {
     }
 }
 
-#[test]
-fn of_many_streams_some_stay_open_and_all_are_synced() {
+#[tokio::test]
+async fn of_many_streams_some_stay_open_and_all_are_synced() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     let names: Vec<String> = (0..STREAMS_OPEN_MAX + 2)

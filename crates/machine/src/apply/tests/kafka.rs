@@ -173,7 +173,13 @@ fn each_command_runs_once_and_leaves_its_reply() {
     let replies: String = replies
         .map(|(_, event)| format!("{}\n", String::from_utf8_lossy(&event.value)))
         .collect();
-    expect_test::expect![[""]].assert_eq(&replies);
+    expect_test::expect![[r#"
+        {"index":12,"command":"put","outcome":"applied"}
+        {"index":12,"command":"refuse","outcome":"refused","reply_hex":"6e6f"}
+        {"index":12,"command":"trap","outcome":"failed","code":"application_trapped"}
+        {"index":12,"command":"put","outcome":"applied","reply":1}
+    "#]]
+    .assert_eq(&replies);
     run.create("t", 1, &[]);
     assert_eq!(run.ask_as("eve", batch(1, 0, 0)), Err(Code::TOPIC_AUTHORIZATION_FAILED));
 }

@@ -159,7 +159,7 @@ async fn a_client_is_sent_to_the_node_of_its_rack_while_that_answers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_come_in_and_events_go_out_in_the_version_that_is_asked_for() {
-    let (_cluster, line, mut leader) = start(1).await;
+    let (cluster, line, mut leader) = start(1).await;
     let package = tempfile::tempdir().unwrap();
     std::fs::copy(app("ledger-1/ledger.wasm"), package.path().join("ledger.wasm")).unwrap();
     let manifest = std::fs::read_to_string(app("ledger-1/manifest.toml")).unwrap();
@@ -198,4 +198,6 @@ async fn commands_come_in_and_events_go_out_in_the_version_that_is_asked_for() {
             .code,
         Code::INVALID_TOPIC_EXCEPTION
     );
+    let replayed = line.ok(&["replay", "--from", &format!("http://{}", cluster.nodes()[0].http())]);
+    assert!(replayed.contains("with 3 commands"), "{replayed}");
 }
