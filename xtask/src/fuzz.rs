@@ -33,6 +33,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
                 "fuzz",
                 verb,
                 "--dev",
+                "--codegen-units=16",
                 "--sanitizer",
                 "none",
                 "--features",
