@@ -292,7 +292,7 @@ impl Http {
     async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Answer, Error> {
         let clock = &self.environment.clock;
         let deadline = clock.now() + self.options.deadline;
-        let mut repeats = 0;
+        let (mut repeats, mut earlier) = (0, None);
         loop {
             let error = match self.attempt(request, whole, deadline, repeats).await {
                 Attempt::Done(done) => return Ok(done),
@@ -302,8 +302,17 @@ impl Http {
             repeats += 1;
             let pause = limits::pause(repeats);
             if clock.now() + pause >= deadline {
-                return Err(error);
+                return Err(match (error, earlier) {
+                    // An attempt that the deadline has cut short does not know the cause.
+                    (Error::Unavailable(last), Some(Error::Unavailable(earlier)))
+                        if clock.now() >= deadline && last != earlier =>
+                    {
+                        Error::Unavailable(format!("{earlier}; then {last}"))
+                    }
+                    (error, _) => error,
+                });
             }
+            earlier = Some(error);
             self.environment.sleep(pause).await;
         }
     }

@@ -105,6 +105,17 @@ async fn another_address_answers_when_one_does_not() {
 }
 
 #[tokio::test]
+async fn an_attempt_that_the_deadline_cuts_short_does_not_hide_why_others_failed() {
+    let environment = environment();
+    let gone = deserted(&environment).await;
+    let silent = FakeHttp::start(&environment).await;
+    let options = client::Options::new([gone.clone(), silent.address()]);
+    let admin = client::Admin::new(environment, options.deadline(client::limits::HTTP_READ_ATTEMPT_MIN)).unwrap();
+    let said = admin.apps().await.unwrap_err().to_string();
+    assert!(said.contains(&gone), "{said}");
+}
+
+#[tokio::test]
 async fn a_leader_named_by_a_problem_is_asked() {
     let environment = environment();
     let (follower, leader) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
