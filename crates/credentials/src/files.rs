@@ -168,7 +168,18 @@ fn holds(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
     Error::Holds { path, what, hint }
 }
 
-/// A small file whole.
+/// A small file of text, such as a token.
+///
+/// # Errors
+/// It cannot be read, or is no text.
+pub fn read_text(path: &Path) -> Result<String, Error> {
+    String::from_utf8(read(path)?).map_err(|_| Error::File {
+        path: path.to_path_buf(),
+        why: "it is no text in UTF-8 or UTF-16".to_owned(),
+    })
+}
+
+/// A small file whole; text comes as UTF-8.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let failed = |why: String| Error::File {
         path: path.to_path_buf(),
@@ -181,5 +192,37 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
             about.len()
         )));
     }
-    std::fs::read(path).map_err(|error| failed(error.to_string()))
+    let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+    Ok(text_of(&bytes).map_or(bytes, String::into_bytes))
+}
+
+/// Windows PowerShell writes UTF-16. A byte-order mark would hide the block of PEM behind it, also where files were joined.
+fn text_of(bytes: &[u8]) -> Option<String> {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units = bytes.as_chunks().0.iter().copied().map(unit);
+        char::decode_utf16(units).collect::<Result<String, _>>().ok()
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8(bytes.to_vec()).ok(),
+    };
+    Some(text?.replace('\u{feff}', ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Authority, Certificate};
+
+    #[test]
+    fn no_certificate_is_lost_in_files_that_windows_has_saved() {
+        let saved = |name| format!("\u{feff}{}", Authority::make(name, 1, 1 << 40).unwrap().certificate);
+        let joined = (saved("old") + &saved("new")).replace('\n', "\r\n");
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| joined.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), joined.into_bytes()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(Certificate::all_in(file.path()).unwrap().len(), 2);
+        }
+    }
 }

@@ -202,7 +202,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
 /// Public keys alone: with a shared secret any node could make tokens.
 fn keys_in(path: &Path, bytes: &[u8]) -> Result<Vec<Key>, Error> {
     let text = String::from_utf8_lossy(bytes);
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = text.trim();
     let keys = match text.starts_with('{') {
         true => jwks(text),
         false => pem(text),

@@ -18,7 +18,7 @@ mod token;
 mod unsecured;
 
 pub use certificate::{Certificate, EXPIRES_SOON_DAYS};
-pub use files::{Error, Files, Material, authorities_in};
+pub use files::{Error, Files, Material, authorities_in, read_text};
 pub use jwt::{JwtHolder, JwtRules, Jwts};
 pub use keeper::{Accepted, Keeper, Purpose};
 pub use make::{Authority, Made, days_max};

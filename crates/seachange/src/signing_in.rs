@@ -109,5 +109,5 @@ fn read_token(path: &Path) -> Result<String, Stopped> {
     if about.len() > TOKEN_FILE_BYTES_MAX {
         return Err(unreadable(format!("it has {} bytes, which no token has", about.len())));
     }
-    std::fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))
+    credentials::read_text(path).map_err(|error| Stopped::usage(error.to_string(), ""))
 }

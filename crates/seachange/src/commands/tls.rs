@@ -100,10 +100,8 @@ impl Command {
             Command::Require(RequireArguments { change, .. }) => change.ask(&environment, only(true)).await,
             Command::Relax(change) => change.ask(&environment, only(false)).await,
             Command::Trust(AuthorityArguments { file, change }) => {
-                let pem = std::fs::read_to_string(&file).map_err(|error| {
-                    let why = format!("{} cannot be read: {error}", file.display());
-                    Stopped::usage(why, "Give the authority's certificate in PEM.")
-                })?;
+                let pem = credentials::read_text(&file)
+                    .map_err(|error| Stopped::usage(error.to_string(), "Give the authority's certificate in PEM."))?;
                 let asked = TlsRequest {
                     trust: Some(pem),
                     ..TlsRequest::default()
