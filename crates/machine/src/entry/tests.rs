@@ -134,7 +134,16 @@ pub(crate) fn one_of_each() -> Vec<Body> {
             digest: StateDigest { rows: 5, history: 6 },
         }),
     ];
-    [all, of_late(node), of_later_still(node), of_tables(), of_takeovers()].concat()
+    let of_kafka = crate::kafka::samples::entries();
+    [
+        all,
+        of_late(node),
+        of_later_still(node),
+        of_tables(),
+        of_takeovers(),
+        of_kafka,
+    ]
+    .concat()
 }
 
 fn of_late(node: NodeId) -> Vec<Body> {

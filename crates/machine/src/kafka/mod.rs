@@ -14,6 +14,8 @@ mod operation;
 mod produce;
 mod producers;
 mod rows;
+#[cfg(test)]
+pub(crate) mod samples;
 mod source;
 mod topic;
 

@@ -69,4 +69,23 @@ proptest! {
         // Whatever came of them, the next good entry is applied.
         prop_assert!(run.entry(Body::Tick).is_ok());
     }
+
+    #[test]
+    fn whatever_happens_to_topics_and_groups_a_restart_finds_what_was_in_memory(
+        changes in prop::collection::vec(any::<(prop::sample::Index, prop::sample::Index, u8)>(), 0..6)
+    ) {
+        let mut run = Run::at(Level(2));
+        let samples = crate::kafka::samples::entries().into_iter();
+        let mut entries: Vec<_> = samples.map(|body| Entry { time: TimeMs(5000), body }.to_bytes()).collect();
+        for (entry, at, byte) in changes {
+            *at.get_mut(entry.get_mut(&mut entries).as_mut_slice()) = byte;
+        }
+        for bytes in entries {
+            let _ = run.bytes(&bytes);
+            run.machine.save(&mut run.rows);
+            let loaded = Machine::load(&run.rows).unwrap();
+            prop_assert_eq!((loaded.kafka(), loaded.catalog()), (run.machine.kafka(), run.machine.catalog()));
+            prop_assert_eq!(loaded.consumers(), run.machine.consumers());
+        }
+    }
 }
