@@ -247,7 +247,12 @@ async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> 
 fn loads(arguments: &Arguments, system: System) -> Vec<Load> {
     let mut loads = Vec::new();
     // Before the large values: what those leave behind would be measured with it.
-    if arguments.does("batch") && matches!(system, System::Seachange | System::SeachangeKafka) {
+    if arguments.does("batch")
+        && matches!(
+            system,
+            System::Seachange | System::SeachangeTls | System::SeachangeKafka
+        )
+    {
         let work = Work::Write {
             bytes: arguments.bytes[0],
             batch: arguments.batch,

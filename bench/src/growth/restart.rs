@@ -35,7 +35,8 @@ pub async fn ready(address: &str) -> anyhow::Result<()> {
 /// Waits until it says that it is ready.
 pub async fn said_ready(address: &str) -> anyhow::Result<()> {
     let admin = Admin::new(environment::real::environment(), Options::new([address.to_owned()]))?;
-    until("a node that was started again", async || Ok(admin.ready().await?)).await
+    until("a node that was started again", async || Ok(admin.ready().await?)).await?;
+    Ok(())
 }
 
 /// What was measured must be worth something: all that lies on the node's disk is read again and checked.
