@@ -179,6 +179,7 @@ fn all_held(access: &Access) -> Vec<Held> {
     let granted = given.flat_map(|(to, role)| {
         access
             .role(role)
+            .cloned()
             .into_iter()
             .flatten()
             .map(move |grant| (to, role, grant))

@@ -93,7 +93,12 @@ pub(super) async fn check(
         ..Caller::named(name)
     };
     let (allowed, role, grant, holder) = match catalog.cluster.access.judge(Some(&caller), &wish) {
-        Verdict::Granted { to, role, grant } => (true, Some(role), Some(grant.to_string()), Some(to.to_string())),
+        Verdict::Granted { to, role, grant } => (
+            true,
+            Some(role.to_owned()),
+            Some(grant.to_string()),
+            Some(to.to_string()),
+        ),
         Verdict::Owner | Verdict::Denied | Verdict::Revoked => (false, None, None, None),
     };
     Ok(Json(AccessCheck {

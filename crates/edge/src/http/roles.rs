@@ -36,7 +36,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, 
 }
 
 fn show(access: &Access, name: &str) -> RoleRecord {
-    let grants = access.role(name).unwrap_or_default();
+    let grants = access.role(name).cloned().unwrap_or_default();
     let holders = access.given.iter().filter(|(_, roles)| roles.contains(name));
     RoleRecord {
         name: name.to_owned(),

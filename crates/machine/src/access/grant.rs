@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::LazyLock;
 
 use super::Wish;
 use crate::codec::{Codec, Error, Reader};
@@ -254,7 +255,12 @@ impl std::str::FromStr for Grant {
 pub const BUILT_IN: [&str; 7] = ["reader", "client", "author", "operator", "admin", "gateway", "cluster"];
 
 /// What they let their holders do.
-pub(super) fn built_in(name: &str) -> Option<BTreeSet<Grant>> {
+pub(super) fn built_in(name: &str) -> Option<&'static BTreeSet<Grant>> {
+    static GRANTS: LazyLock<[BTreeSet<Grant>; BUILT_IN.len()]> = LazyLock::new(|| BUILT_IN.map(grants_of));
+    GRANTS.get(BUILT_IN.iter().position(|known| *known == name)?)
+}
+
+fn grants_of(name: &str) -> BTreeSet<Grant> {
     use Right::{Administer, Change, Consume, Create, Follow, Manage, Operate, Produce, Query, Read, See, Send, Vouch};
     let rights: &[Right] = match name {
         "reader" => &[See, Read, Query, Follow],
@@ -267,7 +273,7 @@ pub(super) fn built_in(name: &str) -> Option<BTreeSet<Grant>> {
         ],
         "gateway" => &[See, Vouch],
         "cluster" => &[See, Read, Query, Follow, Operate, Vouch],
-        _ => return None,
+        _ => &[],
     };
-    Some(rights.iter().copied().map(Grant::all).collect())
+    rights.iter().copied().map(Grant::all).collect()
 }

@@ -223,15 +223,15 @@ record!(Access {
 
 /// Why somebody may do something.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Verdict<'a> {
     /// A role says so.
     Granted {
         /// To whom it is given.
         to: Holder,
         /// The role.
-        role: String,
+        role: &'a str,
         /// What of it.
-        grant: Grant,
+        grant: &'a Grant,
     },
     /// It is the owner of a member's data, and nobody can administer the cluster.
     Owner,
@@ -241,7 +241,7 @@ pub enum Verdict {
     Revoked,
 }
 
-impl Verdict {
+impl Verdict<'_> {
     /// Whether it may.
     #[must_use]
     pub fn is_yes(&self) -> bool {
@@ -255,16 +255,20 @@ impl Verdict {
 impl Access {
     /// The grants of a role; none: there is no such role.
     #[must_use]
-    pub fn role(&self, name: &str) -> Option<BTreeSet<Grant>> {
-        let own = self.roles.get(name).cloned();
-        own.or_else(|| grant::built_in(name))
+    pub fn role(&self, name: &str) -> Option<&BTreeSet<Grant>> {
+        self.roles.get(name).or_else(|| grant::built_in(name))
+    }
+
+    fn grants(&self, role: &str) -> impl Iterator<Item = &Grant> {
+        self.role(role).into_iter().flatten()
     }
 
     /// Whether somebody may do something, whether or not that counts already. None: whoever shows no credentials.
     #[must_use]
-    pub fn judge(&self, caller: Option<&Caller>, wish: &Wish<'_>) -> Verdict {
-        let nobody = Caller::named(ANONYMOUS);
-        let caller = caller.unwrap_or(&nobody);
+    pub fn judge(&self, caller: Option<&Caller>, wish: &Wish<'_>) -> Verdict<'_> {
+        let Some(caller) = caller else {
+            return self.judge(Some(&Caller::named(ANONYMOUS)), wish);
+        };
         if caller.token.is_some_and(|token| !self.tokens.contains_key(&token)) {
             return Verdict::Revoked;
         }
@@ -279,9 +283,7 @@ impl Access {
         let holders = std::iter::once(Holder::Principal { name }).chain(groups.map(|name| Holder::Group { name }));
         for to in holders {
             for role in self.given.get(&to).into_iter().flatten() {
-                let grants = self.role(role).unwrap_or_default();
-                if let Some(grant) = grants.into_iter().find(|grant| grant.covers(wish)) {
-                    let role = role.clone();
+                if let Some(grant) = self.grants(role).find(|grant| grant.covers(wish)) {
                     return Verdict::Granted { to, role, grant };
                 }
             }
@@ -325,10 +327,7 @@ impl Access {
     #[must_use]
     pub fn has_administrator(&self) -> bool {
         let mut roles = self.given.values().flatten();
-        roles.any(|role| {
-            let grants = self.role(role).unwrap_or_default();
-            grants.iter().any(|grant| grant.right == Right::Administer)
-        })
+        roles.any(|role| self.grants(role).any(|grant| grant.right == Right::Administer))
     }
 }
 

@@ -121,7 +121,7 @@ fn grants_are_written_as_they_are_read() {
 #[test]
 fn the_roles_of_every_cluster_are_what_the_manual_says() {
     let rights = |name: &str| {
-        let grants = access(&[]).role(name).unwrap();
+        let grants = access(&[]).role(name).cloned().unwrap();
         let names: Vec<&str> = grants.iter().map(|grant| grant.right.name()).collect();
         names.join(" ")
     };
