@@ -117,7 +117,17 @@ impl Driver {
             );
         }
         self.reason = format!("{} ({})", error.detail, error.code);
+        let pending = self.requests.get(&ticket);
+        let may_be_applied = pending.is_some_and(|pending| pending.doubt && pending.slot.is_some());
         match error.code.retry() {
+            // The right may have gone since.
+            Retry::No if may_be_applied && matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {
+                let text = format!(
+                    "an earlier attempt had no answer, and this one was refused: {}",
+                    self.reason
+                );
+                self.finish(ticket, Err(Error::OutcomeUnknown(text)));
+            }
             // A node that knows no leader has waited for one, and one that cannot confirm a read may have been left
             // behind; perhaps another has heard more.
             Retry::Later if !matches!(error.code, Code::NoLeader | Code::ReadUnconfirmed) => self.delay(ticket, now),

@@ -48,6 +48,22 @@ async fn unknown_when_the_connection_was_cut_and_nobody_answers_since() {
 }
 
 #[tokio::test]
+async fn unknown_when_the_right_has_gone_since_an_attempt_without_an_answer() {
+    let environment = environment();
+    let leader = Fake::start(&environment).await;
+    let client = client_of(&environment, &[&leader]);
+    let server = async {
+        let mut connection = leader.accept_session(5).await;
+        for code in [Code::OutcomeUnknown, Code::PermissionDenied] {
+            let (correlation, _) = connection.submit().await;
+            connection.error(correlation, code, None).await;
+        }
+    };
+    let result = play(&environment, client.submit("ledger", "open", 1, "1"), server).await;
+    assert!(matches!(result, Err(Error::OutcomeUnknown(_))), "{result:?}");
+}
+
+#[tokio::test]
 async fn unavailable_when_nothing_was_ever_sent() {
     let environment = environment();
     let gone = deserted(&environment).await;

@@ -64,8 +64,7 @@ impl Refused {
             Attempt {
                 name: String::new(),
                 from: from.ip().to_canonical().to_string(),
-                // Some of it is what somebody has sent.
-                what: cause[..cause.floor_char_boundary(WHAT_BYTES_MAX)].to_owned(),
+                what: shortened(cause),
                 counts,
             },
             now,
@@ -82,7 +81,7 @@ impl Refused {
             Attempt {
                 name: super::name_of(asker).to_owned(),
                 from: host.to_owned(),
-                what: wish.to_string(),
+                what: shortened(&wish.to_string()),
                 counts,
             },
             now,
@@ -113,6 +112,11 @@ impl Refused {
         listed.sort_by_key(|(_, seen)| std::cmp::Reverse(seen.last));
         listed
     }
+}
+
+/// Some of it is what somebody has sent.
+fn shortened(what: &str) -> String {
+    what[..what.floor_char_boundary(WHAT_BYTES_MAX)].to_owned()
 }
 
 #[cfg(test)]

@@ -26,7 +26,13 @@ impl Frames {
     pub(super) async fn answer(&self, asked: Asked, guest: &Guest, caller: Option<&Arc<Caller>>) -> Answers {
         let received = self.router.observer.now();
         let (correlation, answered, measures) = match asked {
-            Asked::Together(commands) => return self.submit(commands, (guest, caller), received).await,
+            Asked::Together(commands) => {
+                let (allowed, mut answers) = self.allowed(commands, guest);
+                if !allowed.requests.is_empty() {
+                    answers.append(&mut self.submit(allowed, (guest, caller), received).await);
+                }
+                return answers;
+            }
             Asked::TooLarge(correlation, why) => {
                 let refusal = codes::of_submit(&SubmitError::TooLarge(why));
                 (correlation, Err(refusal), &self.submits)
@@ -40,6 +46,28 @@ impl Frames {
         };
         measures.answered(status_of(&answered), self.router.observer.now() - received);
         vec![(correlation, answered.unwrap_or_else(|refusal| error_answer(&refusal)))]
+    }
+
+    /// The commands that the client has a right to, and the answers to the others: those do not reach the log.
+    fn allowed(&self, mut commands: Commands, guest: &Guest) -> (Commands, Answers) {
+        let (mut refused, mut is_allowed) = (Answers::new(), Vec::with_capacity(commands.requests.len()));
+        let are_alike = |a: &Request, b: &Request| a.command == b.command && a.application == b.application;
+        for alike in commands.requests.chunk_by(are_alike) {
+            let wish = Wish::within(Right::Send, &alike[0].application, &alike[0].command);
+            let verdict = self.doorkeeper.require(guest, &wish);
+            if let Err(refusal) = &verdict {
+                let correlations = &commands.correlations[is_allowed.len()..][..alike.len()];
+                refused.extend(correlations.iter().map(|each| (*each, error_answer(refusal))));
+                self.submits
+                    .answered_together(alike.len() as u64, refusal.0.status, Duration::ZERO);
+            }
+            is_allowed.extend(std::iter::repeat_n(verdict.is_ok(), alike.len()));
+        }
+        if !refused.is_empty() {
+            let all = commands.correlations.into_iter().zip(commands.requests).zip(is_allowed);
+            (commands.correlations, commands.requests) = all.filter_map(|(one, is)| is.then_some(one)).unzip();
+        }
+        (commands, refused)
     }
 
     /// Commands that came together go into the log together.
@@ -56,12 +84,8 @@ impl Frames {
         let catalog = self.cluster.catalog();
         let bytes = requests.iter().map(|request| request.payload.len()).sum();
         let shares = &self.doorkeeper.shares;
-        let share = match self.doorkeeper.require_fresh(guest) {
-            Ok(()) => shares.ask(guest, (requests.len(), bytes), &catalog).await,
-            Err(refusal) => Err(refusal),
-        };
         // Held until there is an answer.
-        let _share = match share {
+        let _share = match shares.ask(guest, (requests.len(), bytes), &catalog).await {
             Ok(share) => share,
             Err(refusal) => {
                 let refused = correlations.into_iter().map(|each| (each, error_answer(&refusal)));

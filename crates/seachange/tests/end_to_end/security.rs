@@ -1,6 +1,6 @@
 //! Certificates, tokens and roles as their users have them.
 
-use client::{Http, HttpRequest, Options};
+use client::{Client, Http, HttpRequest, Options};
 use machine::codec::Codec;
 use machine::{Asker, Caller};
 
@@ -90,6 +90,30 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
         let log = std::fs::read_to_string(node.log_path()).unwrap();
         assert!(!log.contains(token.rsplit('-').next().unwrap()), "{log}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn framed_commands_without_a_right_are_seen_by_the_dry_run_and_then_kept_out_of_the_log() {
+    let certificates = Certificates::new();
+    let cluster = certificates.cluster(1, &[]).await;
+    let admin = certificates.administrator(&cluster, 0, "admin");
+    admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
+    admin.ok(&["role", "set", "clerk", "--grant", "send ledger open"]);
+    admin.ok(&["role", "give", "clerk", "ada"]);
+    let ada = Client::connect(certificates.environment(Some("ada")), Options::new(cluster.addresses())).unwrap();
+    let send = |command| ada.submit("ledger", command, 1, ADA);
+    send("transfer").await.unwrap();
+    let foreseen = admin.ok(&["access", "require", "--dry-run"]);
+    assert!(foreseen.contains("send ledger transfer"), "{foreseen}");
+    admin.ok(&["access", "require"]);
+    let answers = futures::future::join_all(["transfer", "open", "transfer", "transfer", "open"].map(send)).await;
+    // What has reached the log has a reply, whatever came of it.
+    let reached = answers.into_iter().map(|answer| match answer {
+        Err(client::Error::Problem(problem)) if problem.code == client::wire::Code::PermissionDenied => false,
+        other => other.unwrap().index > 0,
+    });
+    assert_eq!(reached.collect::<Vec<_>>(), [false, true, false, false, true]);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
