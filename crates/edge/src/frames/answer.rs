@@ -1,6 +1,5 @@
 //! Framed requests and their answers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use client::wire::Code;
@@ -8,7 +7,7 @@ use client::wire::frames::{Failure, FromServer, Get, Outcome, Reply, Row};
 use client::wire::limits::LEADER_WAIT_MS_MAX;
 use environment::{Moment, timeout};
 use machine::{
-    Body, Caller, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError, Wish,
+    Body, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError, Wish,
 };
 
 use super::together::{Asked, Commands};
@@ -23,13 +22,13 @@ pub(super) type Answers = Vec<(u64, FromServer)>;
 
 impl Frames {
     /// Gives what was asked to the cluster and waits for what came of it.
-    pub(super) async fn answer(&self, asked: Asked, guest: &Guest, caller: Option<&Arc<Caller>>) -> Answers {
+    pub(super) async fn answer(&self, asked: Asked, guest: &Guest) -> Answers {
         let received = self.router.observer.now();
         let (correlation, answered, measures) = match asked {
             Asked::Together(commands) => {
                 let (allowed, mut answers) = self.allowed(commands, guest);
                 if !allowed.requests.is_empty() {
-                    answers.append(&mut self.submit(allowed, (guest, caller), received).await);
+                    answers.append(&mut self.submit(allowed, guest, received).await);
                 }
                 return answers;
             }
@@ -71,12 +70,7 @@ impl Frames {
     }
 
     /// Commands that came together go into the log together.
-    async fn submit(
-        &self,
-        commands: Commands,
-        (guest, caller): (&Guest, Option<&Arc<Caller>>),
-        received: Moment,
-    ) -> Answers {
+    async fn submit(&self, commands: Commands, guest: &Guest, received: Moment) -> Answers {
         let Commands {
             correlations,
             mut requests,
@@ -92,8 +86,8 @@ impl Frames {
                 return refused.collect();
             }
         };
-        if caller.is_some() && catalog.has(Feature::Access) {
-            requests.iter_mut().for_each(|request| request.caller = caller.cloned());
+        if !catalog.has(Feature::Access) {
+            requests.iter_mut().for_each(|request| request.caller = None);
         }
         let (status, answers) = match self.cluster.submit_together(&requests).await {
             Ok(replies) => {

@@ -43,7 +43,7 @@ struct Patience<'a> {
 impl Frames {
     /// Answers requests until the client or the node ends the connection.
     pub(super) async fn exchange(&self, pipe: &mut Pipe, guest: &Guest) -> Result<(), String> {
-        let caller = guest.asker.caller.clone().map(Arc::new);
+        let mut together = Together::of(guest.asker.caller.clone().map(Arc::new));
         let mut running = FuturesUnordered::new();
         let mut in_flight = 0;
         let mut reading = Reading::Open;
@@ -77,9 +77,9 @@ impl Frames {
                 let free = self.limits.in_flight_max.saturating_sub(in_flight);
                 let start = |asked: Asked| {
                     in_flight += asked.answers();
-                    running.push(self.answer(asked, guest, caller.as_ref()));
+                    running.push(self.answer(asked, guest));
                 };
-                match self.take(context, pipe, &mut reading, free, start) {
+                match self.take(context, pipe, &mut reading, (&mut together, free), start) {
                     Ok(taken) => moved |= taken,
                     Err(error) => return Poll::Ready(Err(error.to_string())),
                 }
@@ -101,10 +101,9 @@ impl Frames {
         context: &mut Context<'_>,
         pipe: &mut Pipe,
         reading: &mut Reading,
-        free: usize,
+        (together, free): (&mut Together, usize),
         mut start: impl FnMut(Asked),
     ) -> io::Result<bool> {
-        let mut together = Together::default();
         let taken = self.take_each(context, pipe, reading, free, |correlation, request| {
             together.add(correlation, request).for_each(&mut start);
         });

@@ -3,8 +3,10 @@
 //! One of them would be answered no sooner alone, since the driver packs all that waits into one entry anyway. Together
 //! they cost one task, one message and one wake-up.
 
+use std::sync::Arc;
+
 use client::wire::frames::{FromClient, Get, Submit};
-use machine::{Claim, Request, Sequence, SessionId, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX};
+use machine::{Caller, Claim, Request, Sequence, SessionId, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX};
 
 /// What is given to the cluster at once, with the correlation ids of its answers.
 pub(super) enum Asked {
@@ -42,13 +44,22 @@ impl Asked {
 pub(super) struct Together {
     commands: Commands,
     bytes: usize,
+    caller: Option<Arc<Caller>>,
 }
 
 impl Together {
+    /// For the commands of that caller, whose name takes room in an entry too.
+    pub fn of(caller: Option<Arc<Caller>>) -> Together {
+        Together {
+            caller,
+            ..Together::default()
+        }
+    }
+
     /// Takes a request in, and gives what must not wait for more.
     pub fn add(&mut self, correlation: u64, request: FromClient) -> impl Iterator<Item = Asked> + use<> {
         let (before, now) = match request {
-            FromClient::Submit(submit) => self.add_command(correlation, request_of(submit)),
+            FromClient::Submit(submit) => self.add_command(correlation, request_of(submit, self.caller.clone())),
             FromClient::OpenSession => (self.give(), Some(Asked::OpenSession(correlation))),
             FromClient::Get(get) => (self.give(), Some(Asked::Get(correlation, get))),
             FromClient::Hello(_) => (self.give(), Some(Asked::SecondHello(correlation))),
@@ -75,14 +86,15 @@ impl Together {
 
     /// What has come and was not given yet.
     pub fn give(&mut self) -> Option<Asked> {
-        let Together { commands, .. } = std::mem::take(self);
+        self.bytes = 0;
+        let commands = std::mem::take(&mut self.commands);
         (!commands.requests.is_empty()).then_some(Asked::Together(commands))
     }
 }
 
-fn request_of(submit: Submit) -> Request {
+fn request_of(submit: Submit, caller: Option<Arc<Caller>>) -> Request {
     Request {
-        caller: None,
+        caller,
         claim: submit.claim.map(|claim| Claim {
             session: SessionId(claim.session),
             sequence: Sequence(claim.sequence),
@@ -138,6 +150,14 @@ mod tests {
         let more = [TOGETHER_BYTES_MAX, TOGETHER_BYTES_MAX, 0];
         assert_eq!(given(more.map(|bytes| submit(true, bytes))), [1, 1, 1]);
         assert_eq!(given([]), [0_usize; 0]);
+    }
+
+    #[test]
+    fn the_caller_counts_towards_the_bytes_of_every_batch() {
+        let mut together = Together::of(Some(Arc::new(Caller::named("ada"))));
+        let half = || submit(true, TOGETHER_BYTES_MAX / 2 - 66);
+        let given = (0..4).flat_map(|correlation| together.add(correlation, half()));
+        assert_eq!(given.map(|asked| asked.answers()).collect::<Vec<_>>(), [1, 1, 1]);
     }
 
     #[test]
