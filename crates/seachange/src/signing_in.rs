@@ -109,5 +109,9 @@ fn read_token(path: &Path) -> Result<String, Stopped> {
     if about.len() > TOKEN_FILE_BYTES_MAX {
         return Err(unreadable(format!("it has {} bytes, which no token has", about.len())));
     }
-    credentials::read_text(path).map_err(|error| Stopped::usage(error.to_string(), ""))
+    let text = credentials::read_text(path).map_err(|error| Stopped::usage(error.to_string(), ""))?;
+    match text.trim().is_empty() {
+        true => Err(unreadable("it is empty".to_owned())),
+        false => Ok(text),
+    }
 }
