@@ -118,7 +118,7 @@ impl Driver {
         }
         self.reason = format!("{} ({})", error.detail, error.code);
         let pending = self.requests.get(&ticket);
-        let may_be_applied = pending.is_some_and(|pending| pending.doubt && pending.slot.is_some());
+        let may_be_applied = pending.is_some_and(|pending| pending.is_in_doubt());
         match error.code.retry() {
             // The right may have gone since.
             Retry::No if may_be_applied && matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {

@@ -254,7 +254,11 @@ impl Run<'_> {
     fn without_answer(&mut self, number: u64, payload: &Bytes, error: client::Error) {
         let is_of_all = matches!(
             error.code(),
-            Code::UnknownApplication | Code::UnknownCommand | Code::UnknownCommandVersion
+            Code::UnknownApplication
+                | Code::UnknownCommand
+                | Code::UnknownCommandVersion
+                | Code::PermissionDenied
+                | Code::Unauthenticated
         );
         let why = reason(&error);
         let stopped = explain(error);
