@@ -267,6 +267,17 @@ impl Doorkeeper {
         }
     }
 
+    /// Notes what apply refuses, or would if credentials were required. A route's own check does not know what the body asks for.
+    pub fn foresee(&self, asker: &Asker, wish: &Wish<'_>) {
+        let (catalog, caller) = (self.cluster.catalog(), asker.caller.as_ref());
+        let access = &catalog.cluster.access;
+        // Whoever has no right at all was noted on the way in.
+        if access.judge(caller, &Wish::to(Right::See)).is_yes() && !access.judge(caller, wish).is_yes() {
+            let now = TimeMs(self.environment.clock.wall_ms());
+            self.refused.right(asker, wish, access.required, now);
+        }
+    }
+
     /// Counts the connection among those of whoever has come on it.
     ///
     /// # Errors

@@ -1,5 +1,7 @@
 //! Produce and InitProducerId. Batches are checked here, so that none comes into the log that a consumer could not read.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use kafka::Header;
 use kafka::batch::Batch;
@@ -92,9 +94,13 @@ impl Connection {
             load,
             is_append_time,
         } = check(batch, topic, is_looked_into, now)?;
-        if let (Source::Commands { .. }, Load::Records { records }) = (source, &load) {
+        if let (Source::Commands { application }, Load::Records { records }) = (source, &load) {
             if records.len() > COMMANDS_MAX {
                 return Err(Code::MESSAGE_TOO_LARGE.because(format!("a batch holds {COMMANDS_MAX} commands at most")));
+            }
+            for command in records.iter().filter_map(Record::command).collect::<BTreeSet<_>>() {
+                let wish = Wish::within(Right::Send, application, command);
+                self.require(&wish, Code::TOPIC_AUTHORIZATION_FAILED)?;
             }
             // Each command counts as a request.
             let share = broker

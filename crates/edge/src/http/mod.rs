@@ -171,6 +171,8 @@ impl Api {
 
     /// Brings a control entry into the log, here or at the leader.
     async fn propose(&self, request: Forward, body: Body, repeatable: bool) -> Result<Routed<Decision>, Refusal> {
+        self.doorkeeper
+            .foresee(&request.asker(), &body.wish(&self.cluster.catalog()));
         let work = Work {
             bytes: request.body.len(),
             repeatable,

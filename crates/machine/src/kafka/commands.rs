@@ -14,11 +14,17 @@ impl Record {
         self.headers.iter().rfind(|(known, _)| known == name)?.1.as_deref()
     }
 
+    /// The command that it names, in a topic of commands.
+    #[must_use]
+    pub fn command(&self) -> Option<&str> {
+        let name = std::str::from_utf8(self.header("command").or(self.key.as_deref())?).ok();
+        name.filter(|name| crate::manifest::is_name(name))
+    }
+
     fn as_command<'a>(&'a self, application: &'a str, caller: Option<Arc<Caller>>) -> Result<RequestView<'a>, Refusal> {
         let text = |bytes| std::str::from_utf8(bytes).ok();
-        let command = self.header("command").or(self.key.as_deref()).and_then(text);
-        let command = command.filter(|name| crate::manifest::is_name(name));
-        let command = command
+        let command = self
+            .command()
             .ok_or_else(|| invalid("a record names no command: name it in the header `command`, or as the key"))?;
         let version = self
             .header("version")

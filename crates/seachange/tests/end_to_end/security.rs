@@ -93,7 +93,7 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn framed_commands_without_a_right_are_seen_by_the_dry_run_and_then_kept_out_of_the_log() {
+async fn the_dry_run_lists_every_missing_right_and_refused_frames_stay_out_of_the_log() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(1, &[]).await;
     let admin = certificates.administrator(&cluster, 0, "admin");
@@ -103,8 +103,17 @@ async fn framed_commands_without_a_right_are_seen_by_the_dry_run_and_then_kept_o
     let ada = Client::connect(certificates.environment(Some("ada")), Options::new(cluster.addresses())).unwrap();
     let send = |command| ada.submit("ledger", command, 1, ADA);
     send("transfer").await.unwrap();
+    let http = Http::new(certificates.environment(Some("ada")), Options::new(cluster.addresses())).unwrap();
+    let batch = HttpRequest::post("/v1/apps/ledger/commands", r#"{"command":"close","payload":{}}"#);
+    http.send(&batch.header("content-type", "application/x-ndjson"))
+        .await
+        .unwrap();
+    let (ca, own) = (certificates.path("ca.crt"), certificates.path("ada.crt"));
+    Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &own)]).ok(&["settings", "set", "scan-seconds", "60"]);
     let foreseen = admin.ok(&["access", "require", "--dry-run"]);
-    assert!(foreseen.contains("send ledger transfer"), "{foreseen}");
+    for missing in ["send ledger transfer", "send ledger close", "operate"] {
+        assert!(foreseen.contains(missing), "{missing}: {foreseen}");
+    }
     admin.ok(&["access", "require"]);
     let answers = futures::future::join_all(["transfer", "open", "transfer", "transfer", "open"].map(send)).await;
     // What has reached the log has a reply, whatever came of it.

@@ -16,6 +16,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, Code};
 use environment::channel::mpsc;
+use machine::{Right, Wish};
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
@@ -68,6 +69,11 @@ pub(super) async fn submit(
     let request = api.take(request, limits::BATCH_BYTES_MAX, "a batch").await?;
     let caller = request.caller(&api.cluster.catalog());
     let batch = parse::batch(&application, claim, caller.as_ref(), &request.body)?;
+    let asker = request.asker();
+    for alike in batch.commands.chunk_by(|a, b| a.request.command == b.request.command) {
+        let wish = Wish::within(Right::Send, &application, &alike[0].request.command);
+        api.doorkeeper.foresee(&asker, &wish);
+    }
     let (answer, waiting) = mpsc::channel(limits::BATCH_ANSWERS_WAITING_MAX);
     let course = Course::new(api, batch, request, answer);
     Answers::new(course.run(), waiting).response().await
