@@ -14,7 +14,7 @@ pub const EXPIRES_SOON_DAYS: u64 = 30;
 
 /// In front of the name of a group, in a certificate of ours: organisations there can be only one of.
 pub(crate) const GROUP_URI: &str = "urn:seachange:group:";
-/// To which every node's certificate of ours belongs, so that other clusters can give them a role.
+/// To which every node's certificate of ours belongs, so that the peer port knows it, and other clusters can give it a role.
 pub(crate) const NODES_GROUP: &str = "nodes";
 
 /// What of a certificate people and nodes go by.
@@ -74,11 +74,21 @@ impl Certificate {
         })
     }
 
+    /// Its hosts, and its name.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.hosts.iter().chain([&self.name])
+    }
+
     /// Whether it names that host, or a node of that name.
     #[must_use]
     pub fn is_for(&self, name: &str) -> bool {
-        let is_same = |host: &String| host.eq_ignore_ascii_case(name);
-        self.hosts.iter().any(is_same) || is_same(&self.name)
+        self.names().any(|known| known.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether it is marked as a node's.
+    #[must_use]
+    pub fn is_in_nodes_group(&self) -> bool {
+        self.groups.contains(NODES_GROUP)
     }
 }
 

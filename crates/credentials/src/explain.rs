@@ -77,6 +77,11 @@ fn of_certificate(why: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "it is made for another purpose: nodes need one that is good for servers and clients".to_owned()
         }
+        // The library has no variant of its own for it.
+        CertificateError::Other(why) if why.to_string().contains("CaUsedAsEndEntity") => {
+            "it is self-signed, or an authority's own: use one that the cluster's authority has issued (seachange cert)"
+                .to_owned()
+        }
         other => other.to_string(),
     }
 }

@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::explain::{Explaining, Other, explained};
 use crate::files::Error;
 use crate::lately::Lately;
-use crate::{Certificate, Files, Material, Proof, Rewound, TLS_FIRST_BYTE};
+use crate::{Certificate, Files, Material, PeerNames, Proof, Rewound, TLS_FIRST_BYTE};
 
 /// How often the files are looked at, at most: they are small.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -30,6 +30,8 @@ const LINGER_MAX: Duration = Duration::from_millis(500);
 const LINGER_BYTES_MAX: u64 = 64 << 10;
 /// Connections that can be taken up again without a whole handshake.
 const SESSIONS_KEPT: usize = 4096;
+const OWN_NOT_TAKEN: &str = "its own certificate would not be taken: it needs one that is good now, for servers and clients, and of an \
+                             authority that is trusted (--ca, seachange tls trust)";
 
 /// Who connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +57,7 @@ pub struct Accepted {
 /// Holds what TLS needs. Share it: there is one for a process.
 pub struct Keeper {
     files: Files,
+    peer_names: PeerNames,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
     only_secured: AtomicBool,
@@ -97,6 +100,14 @@ impl Keeper {
     /// # Errors
     /// There can be no TLS with them.
     pub fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, Error> {
+        Keeper::open_among(environment, files, PeerNames::default())
+    }
+
+    /// The same for a node that is told which certificates are its peers'.
+    ///
+    /// # Errors
+    /// There can be no TLS with them.
+    pub fn open_among(environment: &Environment, files: Files, peer_names: PeerNames) -> Result<Arc<Keeper>, Error> {
         let bytes = files.bytes()?;
         let clock = environment.clock.clone();
         let security = Security::default();
@@ -110,12 +121,23 @@ impl Keeper {
         };
         Ok(Arc::new(Keeper {
             files,
+            peer_names,
             clock,
             state: Mutex::new(state),
             only_secured: AtomicBool::new(false),
             generation: AtomicU64::new(0),
             lately: Lately::default(),
         }))
+    }
+
+    /// Which certificates are those of nodes.
+    #[must_use]
+    pub fn peer_names(&self) -> &PeerNames {
+        &self.peer_names
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
     }
 
     /// Whether nothing but TLS is taken, as the cluster has it.
@@ -127,6 +149,12 @@ impl Keeper {
     /// Somebody has come, or asked for something, without TLS.
     pub fn saw_plaintext(&self, from: IpAddr) {
         self.lately.plaintext(from.to_canonical(), self.clock.now());
+    }
+
+    /// Who has done so lately, and how long ago.
+    #[must_use]
+    pub fn without_tls(&self) -> Vec<(IpAddr, Duration)> {
+        self.lately.without_tls(self.clock.now())
     }
 
     /// Secures connections as the cluster has it, from now on.
@@ -159,7 +187,7 @@ impl Keeper {
         }
         if security.only_secured
             && !self.takes_tls_only()
-            && let Some(client) = self.lately.without_tls(now)
+            && let Some((client, _)) = self.without_tls().first()
         {
             return Some(format!(
                 "{client} speaks plaintext: give that client --ca, and an https address"
@@ -174,9 +202,7 @@ impl Keeper {
             return Some("no authority would be left that it trusts: add one first".to_owned());
         };
         if !passes(&material.chain) {
-            return Some(
-                "its own certificate would not be taken: give it one that another authority has issued".to_owned(),
-            );
+            return Some(OWN_NOT_TAKEN.to_owned());
         }
         let client = self.lately.unfit(now, passes)?;
         Some(format!(
@@ -219,7 +245,7 @@ impl Keeper {
     /// # Errors
     /// The handshake failed; the error says why for people.
     pub async fn accept(&self, stream: Box<dyn Stream>, purpose: Purpose) -> io::Result<Accepted> {
-        let generation = self.generation.load(Ordering::Relaxed);
+        let generation = self.generation();
         let ready = self.ready();
         let config = match purpose {
             Purpose::Clients => ready.clients.clone(),
@@ -267,7 +293,12 @@ impl Keeper {
         if proof.is_due(now) {
             self.lately.certificate(&proof.name, &proof.chain, now);
         }
-        let generation = self.generation.load(Ordering::Relaxed);
+        self.takes(proof)
+    }
+
+    /// The same for a member, which is not waited for: it connects anew once it has another certificate.
+    pub(crate) fn takes(&self, proof: &Proof) -> bool {
+        let generation = self.generation();
         if proof.checked.load(Ordering::Relaxed) == generation {
             return true;
         }
@@ -312,7 +343,13 @@ impl Keeper {
         let read = self.files.bytes().and_then(|bytes| match bytes == state.bytes {
             true => Ok(None),
             false => {
-                let ready = Ready::of(&self.files.open(&bytes)?, &state.security, &self.clock);
+                let material = self.files.open(&bytes)?;
+                if !material.chain.is_empty()
+                    && passes(&material, &state.security, &self.clock).is_ok_and(|passes| !passes(&material.chain))
+                {
+                    tracing::warn!(trouble = OWN_NOT_TAKEN, "new connections to members will be refused");
+                }
+                let ready = Ready::of(&material, &state.security, &self.clock);
                 ready.map(|ready| Some((bytes, ready)))
             }
         });

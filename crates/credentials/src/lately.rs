@@ -44,11 +44,11 @@ impl Lately {
         }
     }
 
-    /// Who is there without TLS.
-    pub fn without_tls(&self, now: Moment) -> Option<IpAddr> {
+    /// Who is there without TLS, and how long ago it was heard.
+    pub fn without_tls(&self, now: Moment) -> Vec<(IpAddr, Duration)> {
         let all = self.plaintext.lock();
-        let mut there = all.iter().filter(|(_, last)| now - **last < THERE);
-        there.next().map(|(from, _)| *from)
+        let heard = all.iter().map(|(from, last)| (*from, now - *last));
+        heard.filter(|(_, ago)| *ago < THERE).collect()
     }
 
     /// The first who is there with a certificate that does not pass.
@@ -74,8 +74,11 @@ mod tests {
         assert_eq!(lately.plaintext.lock().len(), KEPT_MAX);
         lately.plaintext(IpAddr::from([10, 0, 0, 7]), at(70));
         assert_eq!(lately.plaintext.lock().len(), 1);
-        assert_eq!(lately.without_tls(at(100)), Some(IpAddr::from([10, 0, 0, 7])));
-        assert_eq!(lately.without_tls(at(130)), None);
+        assert_eq!(
+            lately.without_tls(at(100)),
+            [(IpAddr::from([10, 0, 0, 7]), Duration::from_secs(30))]
+        );
+        assert_eq!(lately.without_tls(at(130)), []);
         lately.certificate("ada", &[], at(70));
         assert_eq!(lately.unfit(at(100), |_| false).as_deref(), Some("ada"));
         assert_eq!(lately.unfit(at(100), |_| true), None);

@@ -6,16 +6,17 @@
 mod certificate;
 mod explain;
 mod files;
+mod guarded;
 mod jwt;
 mod keeper;
 mod lately;
 mod make;
 mod network;
+mod peer_names;
 mod proof;
 mod rewound;
 pub mod scram;
 mod token;
-mod unsecured;
 
 pub use certificate::{Certificate, EXPIRES_SOON_DAYS};
 pub use files::{Error, Files, Material, authorities_in, read_text};
@@ -23,6 +24,7 @@ pub use jwt::{JwtHolder, JwtRules, Jwts};
 pub use keeper::{Accepted, Keeper, Purpose};
 pub use make::{Authority, Made, days_max};
 pub use network::{Plaintext, SecureNetwork};
+pub use peer_names::PeerNames;
 pub use proof::Proof;
 pub use rewound::{Rewound, TLS_FIRST_BYTE};
 pub use token::{ANY_CLUSTER, TokenText, hash};

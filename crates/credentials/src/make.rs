@@ -78,15 +78,28 @@ impl Authority {
     /// # Errors
     /// A name cannot stand in a certificate.
     pub fn node(&self, name: &str, hosts: &[String], days: u32) -> Result<Made, Error> {
+        let mut parameters = self.server(name, hosts, days)?;
+        parameters.subject_alt_names.push(group(NODES_GROUP)?);
+        self.issue(parameters)
+    }
+
+    /// The same for a gateway: clients trust it as they trust a node, and the peer port does not take it.
+    ///
+    /// # Errors
+    /// A name cannot stand in a certificate.
+    pub fn gateway(&self, name: &str, hosts: &[String], days: u32) -> Result<Made, Error> {
+        self.issue(self.server(name, hosts, days)?)
+    }
+
+    fn server(&self, name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, Error> {
         let names = std::iter::once(name.to_owned()).chain(hosts.iter().cloned());
         let names: Vec<String> = names.collect();
         let mut parameters = parameters(name, days, self.now_ms)?;
         parameters.subject_alt_names = CertificateParams::new(names)
             .map_err(|error| unusable(&error))?
             .subject_alt_names;
-        parameters.subject_alt_names.push(group(NODES_GROUP)?);
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.issue(parameters)
+        Ok(parameters)
     }
 
     /// Issues one to a client, whose principal has that name and belongs to these groups.

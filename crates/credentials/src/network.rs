@@ -10,8 +10,8 @@ use std::time::Duration;
 use environment::{BoxFuture, Clock, Environment, Listener, Moment, Network, Security, Stream, Welcomed};
 use parking_lot::Mutex;
 
+use crate::guarded::Guarded;
 use crate::keeper::host_of;
-use crate::unsecured::Unsecured;
 use crate::{Accepted, Keeper, Purpose};
 
 /// For so long whoever does not speak TLS is not asked for it again.
@@ -99,7 +99,7 @@ impl SecureNetwork {
             stream,
             is_secure,
             certificate,
-            ..
+            proof,
         } = keeper.take(stream, Purpose::Nodes).await?;
         if !is_secure {
             return match self.plaintext() {
@@ -108,14 +108,9 @@ impl SecureNetwork {
             };
         }
         let certificate = certificate.ok_or_else(|| refused("it has shown no certificate"))?;
-        if !certificate.is_servers {
-            let name = certificate.name;
-            return Err(refused(&format!(
-                "its certificate is a client's ({name}), and only nodes come in here"
-            )));
-        }
-        let names = certificate.hosts.into_iter().chain([certificate.name]);
-        Ok((stream, Some(names.collect())))
+        keeper.peer_names().admit(&certificate).map_err(|why| refused(&why))?;
+        let (keeper, names) = (keeper.clone(), certificate.names().cloned().collect());
+        Ok((Box::new(Guarded { stream, keeper, proof }), Some(names)))
     }
 
     /// Whether a connection may do without TLS now.
@@ -129,7 +124,11 @@ impl SecureNetwork {
     /// A connection without TLS, which ends once the cluster takes no such one any more.
     fn while_allowed(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         match self.keeper.clone() {
-            Some(keeper) => Box::new(Unsecured { stream, keeper }),
+            Some(keeper) => Box::new(Guarded {
+                stream,
+                keeper,
+                proof: None,
+            }),
             None => stream,
         }
     }
@@ -176,6 +175,10 @@ impl Network for SecureNetwork {
 
     fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
         Box::pin(self.take(stream))
+    }
+
+    fn certificate_number(&self) -> u64 {
+        self.keeper.as_ref().map_or(0, |keeper| keeper.generation())
     }
 
     fn secure(&self, security: &Security) {

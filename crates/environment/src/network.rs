@@ -47,6 +47,10 @@ pub trait Network: Send + Sync {
     fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
         Box::pin(async { Ok((stream, None)) })
     }
+    /// Changes whenever this side has another certificate to show: connections that are kept for long are then made anew.
+    fn certificate_number(&self) -> u64 {
+        0
+    }
     /// Secures connections in that way from now on.
     fn secure(&self, _security: &Security) {}
     /// Why this side, or somebody who has come to it lately, could not do with connections that are secured in that way; none: all could.

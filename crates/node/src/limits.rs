@@ -8,6 +8,8 @@ pub const PEER_FRAME_BYTES_MAX: usize = 32 << 20;
 pub const PEER_INPUT_BYTES: usize = 64 << 10;
 /// Connections from peers at once.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
+/// Those of one host that have yet to say hello; further ones are closed.
+pub const PEER_UNGREETED_MAX: usize = 64;
 /// Answers that one connection between peers may have to wait for.
 pub const PEER_CALLS_MAX: usize = 1024;
 /// How often a node rebuilds what it cannot read before its start fails.

@@ -36,7 +36,7 @@ pub enum Error {
     },
     /// It cannot speak TLS with the files that are named.
     #[error("the node cannot speak TLS: {0}; seachange cert show FILE says what a file holds")]
-    Tls(#[from] credentials::Error),
+    Tls(credentials::Error),
     /// It cannot check tokens of the identity provider.
     #[error("JWTs cannot be checked: {0}")]
     Jwt(credentials::Error),
@@ -259,14 +259,19 @@ fn secured(config: &Config, environment: Environment) -> Result<(Environment, Op
     if !config.tls.are_named() {
         return Ok((environment, None));
     }
-    let keeper = Keeper::open(&environment, config.tls.clone())?;
-    if config.tls.certificate.is_some() && !keeper.own().is_some_and(|own| own.is_servers) {
-        let why =
-            "the certificate is a client's: a node needs one that is good for servers too (seachange cert create-node)";
-        return Err(Error::Tls(credentials::Error::Unusable(why.to_owned())));
+    let keeper = Keeper::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
+    // Its peers go by the same rule.
+    if let Some(own) = keeper.own() {
+        config
+            .peer_names
+            .admit(&own)
+            .map_err(|why| Error::Tls(credentials::Error::Unusable(why)))?;
     }
     if let Some(trouble) = keeper.stands_against(&Security::default()) {
-        tracing::warn!(trouble, "other members will not take this node");
+        tracing::warn!(
+            trouble,
+            "members that trust no more than its --ca will not take this node"
+        );
     }
     let plaintext = match config.is_closed() {
         true => Plaintext::Refused,

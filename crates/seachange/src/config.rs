@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
-use credentials::{Files, JwtRules};
+use credentials::{Files, JwtRules, PeerNames};
 
 pub use address::{Address, InvalidAddress};
 use file::ConfigFile;
@@ -56,6 +56,8 @@ pub struct Config {
     pub insecure_network: bool,
     /// By which it says who it is, and knows others; none: it does not speak TLS.
     pub tls: Files,
+    /// Which certificates are those of nodes.
+    pub peer_names: PeerNames,
     /// Tokens of an identity provider by which others say who they are; none: those are not taken.
     pub jwt: Option<JwtRules>,
     /// What others are told as the address of HTTP; none: the address it listens at.
@@ -204,6 +206,9 @@ pub struct Flags {
     /// Its key [default: beside it, with the ending .key]
     #[arg(long = "certificate-key", env = "SEACHANGE_CERTIFICATE_KEY", value_name = "FILE", value_parser = home::path())]
     pub private_key: Option<PathBuf>,
+    /// Names in the certificates of nodes, with commas between them and a star for any part [default: those of the group nodes]
+    #[arg(long, env = "SEACHANGE_PEER_NAMES", value_name = "NAMES")]
+    pub peer_names: Option<String>,
     /// Tokens of an identity provider.
     #[command(flatten)]
     pub jwt: JwtFlags,
@@ -284,6 +289,7 @@ impl Config {
             leaves: flags.leave.or(file.leave).unwrap_or(false),
             insecure_network: flags.insecure_network.or(file.insecure_network).unwrap_or(false),
             tls: tls(flags, &file),
+            peer_names: PeerNames::read(said(&flags.peer_names, &file.peer_names).unwrap_or_default()),
             jwt: jwt::merge(&flags.jwt, &file)?,
             advertise_http: address("advertise-http", said(&flags.advertise_http, &file.advertise_http))?,
             advertise_peer: address("advertise-peer", said(&flags.advertise_peer, &file.advertise_peer))?,

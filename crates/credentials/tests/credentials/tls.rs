@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use credentials::{Accepted, Authority, Certificate, Error, Files, Keeper, Made, Purpose};
-use environment::{Clock, Environment, real};
+use credentials::{Accepted, Authority, Certificate, Error, Files, Keeper, Made, Plaintext, Purpose, SecureNetwork};
+use environment::{Clock, Environment, Security, real};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::still::{BEGUN_MS, Still};
@@ -149,9 +149,12 @@ async fn whoever_does_not_belong_is_told_apart_with_the_cause() {
     let elsewhere = Site::new();
     elsewhere.node("a", 365);
     elsewhere.write("eve", elsewhere.authority().client("eve", &[], 10).unwrap());
+    elsewhere.write("own", Authority::make("own", 10, BEGUN_MS).unwrap());
     std::fs::copy(site.path("ca.crt"), elsewhere.path("ca.crt")).unwrap();
     let foreign = why(connect(&elsewhere.open("eve"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
     assert!(foreign.contains("no authority that is trusted here"), "{foreign}");
+    let self_signed = why(connect(&elsewhere.open("own"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
+    assert!(self_signed.contains("it is self-signed"), "{self_signed}");
     let impostor = why(connect(
         &site.open("ada"),
         "127.0.0.1:1",
@@ -288,4 +291,32 @@ async fn an_open_connection_is_good_for_as_long_as_its_authority() {
     security.distrusted = vec![credentials::hash(&own[0])];
     a.secure(&security);
     assert!(!a.still_takes(&proof));
+}
+
+#[tokio::test]
+async fn a_node_is_not_heard_any_more_once_its_authority_is_distrusted() {
+    let (site, next) = (Site::new(), Site::new());
+    site.node("a", 365);
+    let keeper = site.open("a");
+    let network =
+        SecureNetwork::around(site.environment.clone(), Some(keeper.clone()), Plaintext::Refused, None).network;
+    let (here, there) = tokio::io::duplex(1 << 16);
+    let (caller, called) = tokio::join!(keeper.connect(Box::new(here), "a:1"), network.welcome(Box::new(there)));
+    let (mut caller, (mut called, _)) = (caller.unwrap(), called.unwrap());
+    let der = |site: &Site| {
+        credentials::authorities_in(&std::fs::read(site.path("ca.crt")).unwrap())
+            .unwrap()
+            .remove(0)
+    };
+    for distrusted in [vec![], vec![credentials::hash(&der(&site))]] {
+        let is_heard = distrusted.is_empty();
+        network.secure(&Security {
+            trusted: vec![der(&next)],
+            distrusted,
+            only_secured: true,
+        });
+        caller.write_u8(7).await.unwrap();
+        caller.flush().await.unwrap();
+        assert_eq!(called.read_u8().await.is_ok(), is_heard);
+    }
 }

@@ -1,7 +1,7 @@
 //! Calls to one peer: many at once over one connection, which is made when needed and made anew when lost.
 //!
 //! A connection is made by a task of its own: however short a call's time is, the next one finds the connection. One whose
-//! answers are merely slow stays. After a silence another one is tried beside it, and takes its place once it is there.
+//! answers are merely slow stays. After a silence, or with a new certificate, another one is tried beside it, and takes its place once it is there.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -58,6 +58,8 @@ struct Line {
     attempted: Moment,
     /// For how long the next connection may be silent.
     patience: Duration,
+    /// See [`environment::Network::certificate_number`], as of the last call.
+    certificate: u64,
 }
 
 /// Why there is no connection, for each who waits.
@@ -141,8 +143,12 @@ impl Caller {
         let (silent, wait) = {
             let mut line = self.line.lock();
             let open = line.connection.clone().filter(Connection::is_open);
+            // The peer ends a connection whose certificate it takes no more, and calls that are under way would be lost.
+            let certificate = self.peers.environment().network.certificate_number();
+            let is_outdated = std::mem::replace(&mut line.certificate, certificate) != certificate;
             line.patience = match &open {
                 None => PEER_SILENCE,
+                Some(_) if is_outdated => PEER_SILENCE,
                 Some(connection) => match self.is_silent(connection) {
                     None => return Ok(connection.clone()),
                     Some(patience) => patience,

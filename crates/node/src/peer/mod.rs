@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use environment::{Environment, Stream, timeout};
 use machine::limits::ADDRESS_BYTES_MAX;
-use machine::{ClusterId, Index, LEVEL_MAX, Level, NodeId, UNNAMED};
+use machine::{ClusterId, Index, LEVEL_MAX, Level, NodeId};
 use parking_lot::Mutex;
 
 use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_HELLO_TIMEOUT};
@@ -89,30 +89,26 @@ impl Peers {
         self.dismissed.lock().clone()
     }
 
-    /// Why a certificate with these names is not that of whoever calls: a member's has its name, or its host and no other member's name.
+    /// Why a certificate with these names is not that of whoever calls. One that is about to join says only later who it is.
     pub fn is_another(&self, hello: &Hello, names: &[String]) -> Option<String> {
-        let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
-        let address = &hello.peer_address;
-        let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
-        let is_at_host = has(host.trim_start_matches('[').trim_end_matches(']'));
         let catalog = self.published.catalog();
-        let nodes = &catalog.cluster.nodes;
-        let known = nodes.get(&hello.node).filter(|_| hello.cluster == self.cluster);
-        let is_its = match known {
-            Some(known) if has(&known.name) => true,
-            Some(_) => {
-                let mut others = nodes.iter().filter(|(node, _)| **node != hello.node);
-                is_at_host && !others.any(|(_, other)| other.name != UNNAMED && has(&other.name))
-            }
-            // One that is about to join does not say yet where it is reached: any node's certificate will do.
-            None => hello.node == NodeId(0) || is_at_host,
-        };
+        let known = catalog.cluster.nodes.get(&hello.node);
+        let known = known.filter(|_| hello.cluster == self.cluster)?;
+        self.is_not_of((&known.name, &hello.peer_address), names)
+    }
+
+    /// Why it is not that of the node with this name and peer address: a node's has its name, or its host and no member's name.
+    pub fn is_not_of(&self, (name, address): (&str, &str), names: &[String]) -> Option<String> {
+        let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let catalog = self.published.catalog();
+        let is_a_members = catalog.cluster.nodes.values().any(|member| has(&member.name));
+        let is_its = has(name) || (has(host.trim_matches(['[', ']'])) && !is_a_members);
         (!is_its).then(|| {
-            let who = known.map_or("a node that is about to join", |known| &known.name);
             let names = names.join(", ");
             format!(
-                "{who} calls from {address} with a certificate for {names}: give each node one of its own, for its name and host (seachange \
-                 cert create-node)"
+                "{name:?} calls from {address:?} with a certificate for {names}: give each node one of its own, for its name and host \
+                 (seachange cert create-node)"
             )
         })
     }

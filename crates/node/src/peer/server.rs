@@ -1,21 +1,36 @@
 //! Answers peers: greets each connection, then its calls.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use environment::channel::{Semaphore, mpsc};
-use environment::{Listener, Stream, timeout};
-use machine::codec::Codec;
-use machine::{ClusterId, Level, NodeId, Pending};
+use environment::measure::Rarely;
+use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
+use machine::codec::{Codec, Reader};
+use machine::{ClusterId, Level, NodeId, Pending, RegisterNode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tracing::{debug, warn};
 
 use super::Peers;
 use super::frames::{self, Frame, Hello, Kind, MAGIC, VERSION_MAX, VERSION_MIN, Welcome};
-use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
+use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES, PEER_UNGREETED_MAX};
 use crate::published::Published;
 use crate::raft::PeerService;
+
+/// How often the log tells of connections that ended badly, at most: anybody can make them.
+const TOLD_EVERY: Duration = Duration::from_secs(1);
+/// All that a caller hears of it.
+const NOT_ITS_CERTIFICATE: &str = "this node does not take the caller's certificate: its log says why";
+
+/// Who has said hello.
+struct Greeted {
+    hello: Hello,
+    /// In its certificate, if it has shown one.
+    names: Option<Vec<String>>,
+}
 
 /// Answers the calls that are not the Raft crate's.
 pub trait Calls: Send + Sync {
@@ -41,6 +56,7 @@ impl Server {
     pub async fn run(self, listener: Box<dyn Listener>) {
         let environment = self.peers.environment().clone();
         let places = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
+        let (ungreeted, told) = (HostLimit::new(PEER_UNGREETED_MAX), Arc::new(Rarely::every(TOLD_EVERY)));
         loop {
             // Never closed, so a place comes as soon as a connection ends.
             let Ok(place) = places.clone().acquire_owned().await else {
@@ -56,45 +72,52 @@ impl Server {
             };
             match accepted {
                 Ok((stream, from)) => {
-                    let server = self.clone();
+                    let (server, told, permit) = (self.clone(), told.clone(), ungreeted.take(from.ip()));
                     environment.spawn("peer connection", async move {
-                        let (connection, stop) = (server.connection(stream), server.stop.stop.closed());
+                        let (connection, stop) = (server.connection(stream, permit), server.stop.stop.closed());
                         futures::pin_mut!(connection, stop);
                         if let futures::future::Either::Left((Err(error), _)) =
                             futures::future::select(connection, stop).await
                         {
-                            match error.kind() {
-                                // The leader tries again all the while; that the disk is full is told where it is seen.
-                                io::ErrorKind::StorageFull => {
-                                    debug!(%from, %error, "a connection on the peer port ended")
-                                }
-                                _ => warn!(%from, %error, "a connection on the peer port ended"),
-                            }
+                            server.tell_ended(from, &error, &told);
                         }
                         drop(place);
                     });
                 }
                 Err(error) => {
                     warn!(%error, "could not accept a connection on the peer port");
-                    environment.sleep(std::time::Duration::from_millis(50)).await;
+                    environment.sleep(Duration::from_millis(50)).await;
                 }
             }
         }
     }
 
-    async fn connection(&self, stream: Box<dyn Stream>) -> io::Result<()> {
+    fn tell_ended(&self, from: SocketAddr, error: &io::Error, told: &Rarely) {
+        if error.kind() == io::ErrorKind::StorageFull {
+            // The leader tries again all the while; that the disk is full is told where it is seen.
+            debug!(%from, %error, "a connection on the peer port ended");
+        } else if let Some(also) = told.happened(self.peers.environment().clock.now()) {
+            warn!(%from, %error, also_since_the_last_line = also, "a connection on the peer port ended");
+        }
+    }
+
+    async fn connection(&self, stream: Box<dyn Stream>, ungreeted: Option<HostPermit>) -> io::Result<()> {
+        let ungreeted =
+            ungreeted.ok_or_else(|| invalid("its host has too many connections that have not said hello"))?;
         let greeted = timeout(self.peers.environment(), PEER_HELLO_TIMEOUT, self.greet(stream)).await;
-        let (stream, hello) = greeted.map_err(|_| invalid("no hello came in time"))??;
+        let (stream, greeted) = greeted.map_err(|_| invalid("no hello came in time"))??;
+        drop(ungreeted);
+        let hello = &greeted.hello;
         debug!(node = %hello.node, "a peer is connected");
-        self.peers.heard(&hello);
-        self.peers.came(&hello);
-        let served = self.serve(stream, hello.node).await;
+        self.peers.heard(hello);
+        self.peers.came(hello);
+        let served = self.serve(stream, &greeted).await;
         self.peers.went(hello.node);
         self.raft.lost(hello.node, self.peers.environment());
         served
     }
 
-    async fn serve(&self, stream: Box<dyn Stream>, caller: NodeId) -> io::Result<()> {
+    async fn serve(&self, stream: Box<dyn Stream>, caller: &Greeted) -> io::Result<()> {
         let (read, write) = tokio::io::split(stream);
         let mut read = BufReader::with_capacity(PEER_INPUT_BYTES, read);
         match frames::read(&mut read).await? {
@@ -104,18 +127,13 @@ impl Server {
         }
     }
 
-    async fn greet(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Hello)> {
+    async fn greet(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Greeted)> {
         let (mut stream, names) = self.peers.environment().network.welcome(stream).await?;
         let hello = read_hello(&mut stream).await?;
-        if let Some(names) = names
-            && let Some(refusal) = self.peers.is_another(&hello, &names)
+        if let Some(names) = &names
+            && let Some(refusal) = self.peers.is_another(&hello, names)
         {
-            refuse(
-                &mut stream,
-                Kind::Refusal,
-                "this node does not take the caller's certificate: its log says why",
-            )
-            .await?;
+            refuse(&mut stream, Kind::Refusal, NOT_ITS_CERTIFICATE).await?;
             return Err(invalid(&refusal));
         }
         if let Some((kind, refusal)) = self.refusal(&hello) {
@@ -137,7 +155,7 @@ impl Server {
             },
         )
         .await?;
-        Ok((stream, hello))
+        Ok((stream, Greeted { hello, names }))
     }
 
     fn refusal(&self, hello: &Hello) -> Option<(Kind, String)> {
@@ -171,9 +189,16 @@ impl Server {
         })
     }
 
+    /// Why somebody may not join under the name that it asks for.
+    fn joins_as_another(&self, caller: &Greeted, frame: &Frame) -> Option<String> {
+        let names = caller.names.as_ref().filter(|_| frame.kind == Kind::Join)?;
+        let asked = RegisterNode::decode(&mut Reader::new(&frame.body)).ok()?;
+        self.peers.is_not_of((&asked.name, &asked.peer_address), names)
+    }
+
     async fn answer_calls(
         &self,
-        caller: NodeId,
+        greeted: &Greeted,
         first: Frame,
         mut read: impl AsyncRead + Unpin,
         mut write: tokio::io::WriteHalf<Box<dyn Stream>>,
@@ -194,11 +219,16 @@ impl Server {
             write.shutdown().await.ok();
         });
         let places = Arc::new(Semaphore::new(PEER_CALLS_MAX));
-        let mut next = Some(first);
+        let (caller, mut next) = (greeted.hello.node, Some(first));
         while let Some(frame) = next {
             if self.peers.why_removed(caller).is_some() {
                 // It is told at its next hello.
                 return Ok(());
+            }
+            if let Some(why) = self.joins_as_another(greeted, &frame) {
+                let (kind, body) = (Kind::Failed, Bytes::from(NOT_ITS_CERTIFICATE));
+                answers.send(Frame { kind, body, ..frame }).await.ok();
+                return Err(invalid(&why));
             }
             let Ok(place) = places.clone().acquire_owned().await else {
                 return Ok(());

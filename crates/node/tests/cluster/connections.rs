@@ -8,7 +8,7 @@ use std::time::Duration;
 use environment::{BoxFuture, Listener, Network, Stream, timeout};
 use machine::Role;
 use machine::codec::Codec;
-use node::limits::PEER_CONNECTIONS_MAX;
+use node::limits::{PEER_CONNECTIONS_MAX, PEER_UNGREETED_MAX};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::world::{PATIENCE, World};
@@ -58,6 +58,22 @@ async fn a_connection_past_the_limit_of_the_peer_port_waits_for_its_turn() {
         greeted.expect("its turn comes").expect("greeted");
     }
     assert_eq!(welcome[8], 2, "a welcome");
+    a.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_that_says_nothing_cannot_take_all_places_of_the_peer_port() {
+    let world = World::new();
+    let a = world.start("a", &[1], None).await;
+    let mut silent = Vec::new();
+    for _ in 0..=PEER_UNGREETED_MAX {
+        silent.push(world.environment.network.connect(&a.peer).await.expect("a connection"));
+    }
+    for is_greeted in [false, true] {
+        let mut last = silent.pop().expect("there are more");
+        let greeted = last.write_all(&hello()).await.is_ok() && last.read_exact(&mut [0; 17]).await.is_ok();
+        assert_eq!(greeted, is_greeted);
+    }
     a.node.shutdown().await;
 }
 

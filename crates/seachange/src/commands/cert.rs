@@ -25,6 +25,9 @@ pub enum Command {
     /// Make a node's certificate: good for its name and the hosts under which it is reached
     #[command(after_help = "Example:\n  seachange cert create-node b --host 10.0.0.2 --host b.example")]
     CreateNode(NodeArguments),
+    /// Make a gateway's certificate: clients trust it, and nodes do not take it for a member's
+    #[command(after_help = "Example:\n  seachange cert create-gateway front --host sea.example")]
+    CreateGateway(NodeArguments),
     /// Make a client's certificate: its name is that of the principal
     #[command(after_help = "Example:\n  seachange cert create-client ada --group ops")]
     CreateClient(ClientArguments),
@@ -55,10 +58,10 @@ pub struct CaArguments {
     pub site: Site,
 }
 
-/// Flags of `cert create-node`.
+/// Flags of `cert create-node` and `cert create-gateway`.
 #[derive(Debug, clap::Args)]
 pub struct NodeArguments {
-    /// The node's name, as in seachange serve --name
+    /// Its name; a node's as in seachange serve --name
     pub name: String,
     /// A host name or address under which it is reached; may be given several times [default: this machine alone]
     #[arg(long = "host", value_name = "HOST")]
@@ -114,26 +117,13 @@ impl Command {
                     site.directory.display()
                 ))
             }
-            Command::CreateNode(NodeArguments {
-                name,
-                hosts,
-                expires,
-                site,
-            }) => {
-                if !machine::manifest::is_name(&name) {
-                    let why = format!("{name:?} can name no node: use a-z 0-9 - _, a letter first");
-                    return Err(Stopped::usage(why, "").into());
-                }
-                let hosts = match hosts.is_empty() {
-                    true => ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec(),
-                    false => hosts,
-                };
-                let made = site.authority(now_ms)?.node(&name, &hosts, days(expires)?);
-                site.write(&name, &made.map_err(refused)?)?;
-                output::line(format!(
-                    "seachange serve --name {name} --ca {0}/ca.crt --certificate {0}/{name}.crt",
-                    site.directory.display()
-                ))
+            Command::CreateNode(arguments) => {
+                let flags = arguments.issue(Authority::node, now_ms)?;
+                output::line(format!("seachange serve --name {} {flags}", arguments.name))
+            }
+            Command::CreateGateway(arguments) => {
+                let flags = arguments.issue(Authority::gateway, now_ms)?;
+                output::line(format!("seachange gateway --to HOST:PORT {flags}"))
             }
             Command::CreateClient(ClientArguments {
                 name,
@@ -150,6 +140,27 @@ impl Command {
             }
             Command::Show(arguments) => show(&arguments, now_ms),
         }
+    }
+}
+
+type Issue = fn(&Authority, &str, &[String], u32) -> Result<Made, credentials::Error>;
+
+impl NodeArguments {
+    /// Writes the certificate, and gives the flags that name it.
+    fn issue(&self, issue: Issue, now_ms: u64) -> anyhow::Result<String> {
+        let NodeArguments { name, site, .. } = self;
+        if !machine::manifest::is_name(name) {
+            let why = format!("{name:?} can name no node or gateway: use a-z 0-9 - _, a letter first");
+            return Err(Stopped::usage(why, "").into());
+        }
+        let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+        let hosts = if self.hosts.is_empty() { &here[..] } else { &self.hosts };
+        let made = issue(&site.authority(now_ms)?, name, hosts, days(self.expires)?);
+        site.write(name, &made.map_err(refused)?)?;
+        Ok(format!(
+            "--ca {0}/ca.crt --certificate {0}/{name}.crt",
+            site.directory.display()
+        ))
     }
 }
 
@@ -254,7 +265,8 @@ fn shown<'a>(file: &Path, certificate: &'a Certificate) -> Shown<'a> {
 fn kind(certificate: &Certificate) -> &'static str {
     match (certificate.is_authority, certificate.is_servers) {
         (true, _) => "authority",
-        (false, true) => "node",
+        (false, true) if certificate.is_in_nodes_group() => "node",
+        (false, true) => "server",
         (false, false) => "client",
     }
 }

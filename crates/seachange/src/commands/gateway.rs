@@ -23,7 +23,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 Example:
   seachange gateway --to blue:7070,green:7070 --http 127.0.0.1:7000
 
-With a certificate (--ca and --certificate) it speaks TLS on both sides. Whoever comes to it with a certificate is known
+With a certificate (seachange cert create-gateway) it speaks TLS on both sides. Whoever comes to it with a certificate is known
 behind it once the gateway's own name has the role gateway there: seachange role give gateway NAME.
 It keeps nothing, so several of them behind a load balancer are as good as one.
 `GET /readyz` says whether a cluster serves behind it.")]
@@ -59,7 +59,7 @@ impl Arguments {
         if is_closed && !speaks {
             let what = format!("{at} is open to other machines, and without TLS everybody reads what is passed on");
             let remedy =
-                "Give it a node's certificate (--ca and --certificate), listen on loopback, or say --insecure-network.";
+                "Give it a certificate (seachange cert create-gateway), listen on loopback, or say --insecure-network.";
             return Err(Stopped::usage(what, remedy).into());
         }
         // What it asks for itself shows its own credentials. What it passes on shows those of whoever asks, and no others.

@@ -22,6 +22,7 @@ pub struct ConfigFile {
     pub ca: Option<PathBuf>,
     pub certificate: Option<PathBuf>,
     pub certificate_key: Option<PathBuf>,
+    pub peer_names: Option<String>,
     pub jwt_keys: Option<PathBuf>,
     pub jwt_issuer: Option<String>,
     pub jwt_audience: Option<String>,

@@ -6,36 +6,48 @@ use std::task::{Context, Poll};
 use environment::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::Keeper;
+use crate::{Keeper, Proof};
 
-/// A connection without TLS between two members. It ends with the first write after the cluster has come to take no such one: members
-/// write to each other all the time, and connect again at once.
-pub(crate) struct Unsecured {
+/// A connection between two members, which ends once the cluster takes no such one any more. Members connect again at once.
+pub(crate) struct Guarded {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) keeper: Arc<Keeper>,
+    /// What the caller has shown; none: it is a connection without TLS.
+    pub(crate) proof: Option<Proof>,
 }
 
-impl Unsecured {
-    fn require(&self) -> io::Result<()> {
-        match self.keeper.takes_tls_only() {
-            true => Err(io::Error::new(
-                io::ErrorKind::ConnectionAborted,
-                "nothing but TLS is taken any more",
-            )),
+impl Guarded {
+    /// What was asked before is still answered.
+    fn may_read(&self) -> io::Result<()> {
+        match &self.proof {
+            Some(proof) if !self.keeper.takes(proof) => Err(aborted("its certificate is not taken any more")),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Members write to each other all the time.
+    fn may_write(&self) -> io::Result<()> {
+        match self.proof.is_none() && self.keeper.takes_tls_only() {
+            true => Err(aborted("nothing but TLS is taken any more")),
             false => Ok(()),
         }
     }
 }
 
-impl AsyncRead for Unsecured {
+fn aborted(why: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionAborted, why)
+}
+
+impl AsyncRead for Guarded {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.may_read()?;
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Unsecured {
+impl AsyncWrite for Guarded {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.require()?;
+        self.may_write()?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -44,7 +56,7 @@ impl AsyncWrite for Unsecured {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.require()?;
+        self.may_write()?;
         Pin::new(&mut self.stream).poll_write_vectored(context, slices)
     }
 

@@ -1,0 +1,51 @@
+//! Which certificates of a trusted authority are those of nodes. An organisation's authority issues many others, and whoever is
+//! taken for a node can read and change everything.
+
+use crate::Certificate;
+use crate::certificate::NODES_GROUP;
+
+/// Names of nodes' certificates, each with a star at most. Without any, the group `nodes` marks them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PeerNames(Vec<String>);
+
+impl PeerNames {
+    /// From names with commas between them.
+    #[must_use]
+    pub fn read(text: &str) -> PeerNames {
+        let names = text.split(',').map(|name| name.trim().to_ascii_lowercase());
+        PeerNames(names.filter(|name| !name.is_empty()).collect())
+    }
+
+    /// Whether a certificate is a node's.
+    ///
+    /// # Errors
+    /// Why not, for people.
+    pub fn admit(&self, certificate: &Certificate) -> Result<(), String> {
+        let name = &certificate.name;
+        let is_named = || certificate.names().any(|name| self.has(&name.to_ascii_lowercase()));
+        if !certificate.is_servers {
+            Err(format!(
+                "the certificate of {name:?} is a client's: a node needs one that is good for servers too (seachange cert create-node)"
+            ))
+        } else if self.0.is_empty() && !certificate.is_in_nodes_group() {
+            Err(format!(
+                "the certificate of {name:?} is not marked as a node's: make one with seachange cert create-node, or with the \
+                 organisation O={NODES_GROUP}, or name all nodes' certificates with --peer-names"
+            ))
+        } else if !self.0.is_empty() && !is_named() {
+            Err(format!(
+                "the certificate of {name:?} has none of the names in --peer-names ({}): add it there if it is a node's",
+                self.0.join(",")
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| match pattern.split_once('*') {
+            Some((begins, ends)) => name.strip_prefix(begins).is_some_and(|rest| rest.ends_with(ends)),
+            None => pattern == name,
+        })
+    }
+}

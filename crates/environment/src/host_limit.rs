@@ -1,0 +1,69 @@
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Bounds how many of something each host has at once, so that one cannot take all there is. Clones share the count.
+#[derive(Debug, Clone)]
+pub struct HostLimit {
+    most: usize,
+    taken: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
+}
+
+/// Counts for its host until it is dropped.
+#[derive(Debug)]
+pub struct HostPermit {
+    limit: HostLimit,
+    host: IpAddr,
+}
+
+impl HostLimit {
+    /// So many for each host.
+    #[must_use]
+    pub fn new(most: usize) -> HostLimit {
+        let taken = Arc::default();
+        HostLimit { most, taken }
+    }
+
+    /// One more; none where the host has as many as it may.
+    #[must_use]
+    pub fn take(&self, host: IpAddr) -> Option<HostPermit> {
+        let (host, mut taken) = (host.to_canonical(), self.taken());
+        let has = taken.get(&host).copied().unwrap_or(0);
+        (has < self.most).then(|| {
+            taken.insert(host, has + 1);
+            let limit = self.clone();
+            HostPermit { limit, host }
+        })
+    }
+
+    fn taken(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for HostPermit {
+    fn drop(&mut self) {
+        let mut taken = self.limit.taken();
+        if let Some(has @ 2..) = taken.remove(&self.host) {
+            taken.insert(self.host, has - 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_host_has_its_own_and_gets_them_back() {
+        let limit = HostLimit::new(2);
+        let take = |host: &str| limit.take(host.parse().unwrap());
+        let mut held = vec![take("10.0.0.1").unwrap(), take("::ffff:10.0.0.1").unwrap()];
+        assert!(take("10.0.0.1").is_none() && take("10.0.0.2").is_some());
+        held.pop();
+        held.push(take("10.0.0.1").unwrap());
+        assert!(take("10.0.0.1").is_none());
+        drop(held);
+        assert!(limit.taken().is_empty());
+    }
+}
