@@ -80,6 +80,7 @@ impl Serving {
             cluster.clone(),
             options.entrance.clone(),
             address,
+            options.limits.connections_max,
         ));
         let frames = Frames::new(
             environment.clone(),
@@ -155,6 +156,9 @@ pub(crate) async fn serve(
     place: Arc<Place>,
     broker: Option<Arc<Broker>>,
 ) {
+    let Some(shown) = serving.doorkeeper.arrive(peer) else {
+        return;
+    };
     let closing = serving.closing.said().fuse();
     let has_to_go = async {
         place.has_to_go().await;
@@ -171,9 +175,9 @@ pub(crate) async fn serve(
     ));
     let served = async {
         let Some(broker) = broker else {
-            return speak(serving, stream, peer, &place).await;
+            return speak(serving, stream, shown, &place).await;
         };
-        if let Err(reason) = Box::pin(speak_kafka(serving, &broker, stream, peer, &place)).await {
+        if let Err(reason) = Box::pin(speak_kafka(serving, &broker, stream, shown, &place)).await {
             broker.tell_closed(peer, &reason);
         }
     }
@@ -186,8 +190,8 @@ pub(crate) async fn serve(
     }
 }
 
-async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, peer: SocketAddr, place: &Arc<Place>) {
-    let mut shown = Shown::of(peer);
+async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: Shown, place: &Arc<Place>) {
+    let peer = shown.peer;
     let mut first = first_bytes(serving, stream.as_mut(), place).await;
     if let Some(Ok(Ok((Protocol::Secure, read)))) = &first
         && let Some(keeper) = &serving.options.entrance.keeper
@@ -195,7 +199,7 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, peer: Socket
         stream = match secure(serving, keeper, Rewound::new(read.to_vec(), stream), &mut shown).await {
             Ok(stream) => stream,
             Err(reason) => {
-                serving.doorkeeper.refused_handshake(peer, &reason);
+                serving.doorkeeper.refused_connection(peer, &reason);
                 return;
             }
         };
@@ -246,7 +250,7 @@ async fn speak_kafka(
     serving: &Serving,
     broker: &Arc<Broker>,
     mut stream: Box<dyn Stream>,
-    peer: SocketAddr,
+    mut shown: Shown,
     place: &Place,
 ) -> Result<(), String> {
     let first = timeout(
@@ -260,12 +264,12 @@ async fn speak_kafka(
     if !place.is_own() {
         serving.admit(place).await.map_err(|refusal| refusal.0.detail)?;
     }
-    let (mut shown, stream) = (Shown::of(peer), Rewound::new([first], stream));
+    let stream = Rewound::new([first], stream);
     // No request is so long that its length begins as TLS does.
     let stream = match (first, &serving.options.entrance.keeper) {
         (credentials::TLS_FIRST_BYTE, Some(keeper)) => {
             let secured = secure(serving, keeper, stream, &mut shown).await;
-            secured.inspect_err(|reason| serving.doorkeeper.refused_handshake(peer, reason))?
+            secured.inspect_err(|reason| serving.doorkeeper.refused_connection(shown.peer, reason))?
         }
         (credentials::TLS_FIRST_BYTE, None) => return Err("it speaks TLS, and the node has no certificate".to_owned()),
         _ => Box::new(stream),

@@ -12,14 +12,16 @@ use std::time::Duration;
 
 use client::wire::Code;
 use credentials::{Certificate, Jwts, Keeper, Proof, TokenText};
-use environment::Environment;
 use environment::measure::Rarely;
+use environment::{Environment, HostLimit, HostPermit};
 use machine::codec::Codec;
 use machine::{
     ANONYMOUS, Asker, Caller, Catalog, Cluster, Digest, Feature, OWNER, Right, TimeMs, Token, TokenId, Verdict, Wish,
 };
+use parking_lot::Mutex;
 
 use crate::codes::Refusal;
+use crate::limits::UNSIGNED_SHARE;
 pub(crate) use refused::Refused;
 pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
 pub(crate) use shares::{Held, Shares};
@@ -59,18 +61,26 @@ pub(crate) struct Shown {
     pub proof: Option<Arc<Proof>>,
     /// Its place among those of its principal, once that is known.
     pub held: Arc<OnceLock<Option<Held>>>,
+    /// Its place among those of its host that have yet to sign in.
+    unsigned: Arc<Mutex<Option<HostPermit>>>,
 }
 
 impl Shown {
     /// Nothing but an address.
-    pub fn of(peer: SocketAddr) -> Shown {
+    fn of(peer: SocketAddr) -> Shown {
         Shown {
             peer,
             is_secure: false,
             certificate: None,
             proof: None,
             held: Arc::default(),
+            unsigned: Arc::default(),
         }
+    }
+
+    /// It is known who is on this connection.
+    pub fn has_signed_in(&self) {
+        self.unsigned.lock().take();
     }
 
     /// Whoever is known on this connection by something else than its certificate.
@@ -106,6 +116,7 @@ pub(crate) struct Doorkeeper {
     /// Where the node listens.
     address: SocketAddr,
     told: Rarely,
+    unsigned: HostLimit,
     pub refused: Refused,
     pub shares: Arc<Shares>,
 }
@@ -119,6 +130,7 @@ impl Doorkeeper {
         cluster: Arc<dyn Cluster>,
         entrance: Entrance,
         address: SocketAddr,
+        connections_max: u32,
     ) -> Doorkeeper {
         Doorkeeper {
             shares: Shares::new(environment.clone()),
@@ -127,8 +139,22 @@ impl Doorkeeper {
             entrance,
             address,
             told: Rarely::every(TOLD_EVERY),
+            unsigned: HostLimit::new(connections_max.div_ceil(UNSIGNED_SHARE) as usize),
             refused: Refused::default(),
         }
+    }
+
+    /// A connection has come. None: its host has too many that have not signed in, and it is to be closed.
+    pub fn arrive(&self, peer: SocketAddr) -> Option<Shown> {
+        let shown = Shown::of(peer);
+        if self.requires() {
+            let Some(permit) = self.unsigned.take(peer.ip()) else {
+                self.refused_connection(peer, "its host has too many connections that have not signed in");
+                return None;
+            };
+            *shown.unsigned.lock() = Some(permit);
+        }
+        Some(shown)
     }
 
     pub fn keeper(&self) -> Option<&Arc<Keeper>> {
@@ -141,7 +167,7 @@ impl Doorkeeper {
     }
 
     /// Notes whoever comes without TLS, and refuses that where it is not taken any more.
-    fn require_secured(&self, is_secure: bool, from: IpAddr) -> Result<(), Refusal> {
+    pub fn require_secured(&self, is_secure: bool, from: IpAddr) -> Result<(), Refusal> {
         if is_secure {
             return Ok(());
         }
@@ -159,7 +185,8 @@ impl Doorkeeper {
     pub fn know(&self, shown: &Shown, authorization: Option<&str>) -> Result<Guest, Refusal> {
         self.require_secured(shown.is_secure, shown.peer.ip())?;
         let now = TimeMs(self.environment.clock.wall_ms());
-        let known = match authorization.map(str::trim).filter(|text| !text.is_empty()) {
+        let authorization = authorization.map(str::trim).filter(|text| !text.is_empty());
+        let known = match authorization {
             Some(text) => self.by_authorization(shown, text, now),
             None => Ok(by_certificate(shown)),
         };
@@ -268,13 +295,27 @@ impl Doorkeeper {
     }
 
     /// Notes what apply refuses, or would if credentials were required. A route's own check does not know what the body asks for.
-    pub fn foresee(&self, asker: &Asker, wish: &Wish<'_>) {
+    /// Says whether it will be refused.
+    pub fn note_lack(&self, asker: &Asker, wish: &Wish<'_>) -> bool {
         let (catalog, caller) = (self.cluster.catalog(), asker.caller.as_ref());
         let access = &catalog.cluster.access;
         // Whoever has no right at all was noted on the way in.
-        if access.judge(caller, &Wish::to(Right::See)).is_yes() && !access.judge(caller, wish).is_yes() {
+        let lacks = access.judge(caller, &Wish::to(Right::See)).is_yes() && !access.judge(caller, wish).is_yes();
+        if lacks {
             let now = TimeMs(self.environment.clock.wall_ms());
             self.refused.right(asker, wish, access.required, now);
+        }
+        lacks && access.required
+    }
+
+    /// The same for what is to be an entry of its own.
+    ///
+    /// # Errors
+    /// It will be refused, and the log has had its share of this one's refusals: they must not fill the disk.
+    pub fn foresee(&self, asker: &Asker, wish: &Wish<'_>) -> Result<(), Refusal> {
+        match self.note_lack(asker, wish) && !self.refused.may_be_logged(asker.name(), self.environment.clock.now()) {
+            true => Err(no_right(asker, wish)),
+            false => Ok(()),
         }
     }
 
@@ -287,6 +328,7 @@ impl Doorkeeper {
             let held = self.shares.connect(guest, &self.cluster.catalog())?;
             // Requests of one connection come one after the other.
             let _ = shown.held.set(held);
+            shown.has_signed_in();
         }
         Ok(())
     }
@@ -309,28 +351,15 @@ impl Doorkeeper {
     fn refuse(&self, guest: &Guest, wish: &Wish<'_>, counts: bool) -> Refusal {
         let now = TimeMs(self.environment.clock.wall_ms());
         self.refused.right(&guest.asker, wish, counts, now);
-        match guest.asker.caller {
-            None => {
-                let why = "this takes credentials, and none were shown; nothing was done: send a token (Authorization: Bearer TOKEN; on the \
-                           command line --token-file), or connect with a certificate";
-                Refusal::new(Code::Unauthenticated, why)
-            }
-            Some(_) => {
-                let name = guest.asker.name();
-                let why = format!(
-                    "{name} has no right to `{wish}`, and nothing was done: ask an administrator of the cluster for it"
-                );
-                Refusal::new(Code::PermissionDenied, why)
-            }
-        }
+        no_right(&guest.asker, wish)
     }
 
-    /// Somebody speaks TLS, but not as this node takes it.
-    pub fn refused_handshake(&self, peer: SocketAddr, reason: &str) {
+    /// A connection is closed before it has asked for anything.
+    pub fn refused_connection(&self, peer: SocketAddr, reason: &str) {
         self.refused
             .credentials(peer, reason, true, TimeMs(self.environment.clock.wall_ms()));
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection over TLS was refused");
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection was refused");
         }
     }
 
@@ -359,6 +388,17 @@ impl Doorkeeper {
         self.require_fresh(guest).is_ok() && access.allows(guest.asker.caller.as_ref(), wish)
     }
 
+    /// Before the answer to a read goes out: the node may have caught up for it, with a log in which the right has gone.
+    ///
+    /// # Errors
+    /// It has.
+    pub fn require_still(&self, guest: &Guest, wish: &Wish<'_>) -> Result<(), Refusal> {
+        match self.cluster.catalog().allows(guest.asker.caller.as_ref(), wish) {
+            true => Ok(()),
+            false => Err(self.refuse(guest, wish, true)),
+        }
+    }
+
     /// Whether somebody has no need to sign in any more.
     pub fn lets_in(&self, guest: &Guest) -> bool {
         guest.asker.caller.is_some()
@@ -382,10 +422,8 @@ impl Doorkeeper {
 
     /// Who asks, as another node says that passes a request on: a member's certificate vouches for it.
     pub fn passed_on(&self, shown: &Shown, said: &str) -> Option<Asker> {
-        let certificate = shown
-            .certificate
-            .as_ref()
-            .filter(|certificate| certificate.is_servers)?;
+        let certificate = shown.certificate.as_ref()?;
+        self.keeper()?.peer_names().admit(certificate).ok()?;
         let catalog = self.cluster.catalog();
         let is_member = catalog
             .cluster
@@ -494,8 +532,9 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
 fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
     if let Some(expires) = known.expires.filter(|expires| *expires <= now) {
         return Err(format!(
-            "token {id} of {} has expired, at {} ms since the epoch",
-            known.principal, expires.0
+            "token {id} of {} has expired, {} s ago by this node's clock",
+            known.principal,
+            (now.0 - expires.0) / 1000
         ));
     }
     let caller = Caller {
@@ -503,6 +542,17 @@ fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<
         ..Caller::named(known.principal.clone())
     };
     Ok((caller, known.expires))
+}
+
+fn no_right(asker: &Asker, wish: &Wish<'_>) -> Refusal {
+    let Some(Caller { name, .. }) = &asker.caller else {
+        let why = "this takes credentials, and none were shown; nothing was done: send a token (Authorization: Bearer TOKEN; on the \
+                   command line --token-file), or connect with a certificate";
+        return Refusal::new(Code::Unauthenticated, why);
+    };
+    let why =
+        format!("{name} has no right to `{wish}`, and nothing was done: ask an administrator of the cluster for it");
+    Refusal::new(Code::PermissionDenied, why)
 }
 
 /// One sentence for every cause: it helps nobody to guess.

@@ -150,6 +150,10 @@ pub const BATCH_CHUNK_BYTES: usize = 64 << 10;
 pub const WATCH_PAUSE: Duration = Duration::from_millis(500);
 /// Kinds of attempts that a node keeps of those who were refused.
 pub const REFUSED_KEPT_MAX: usize = 1000;
+/// Requests without the right that a node brings into the log for each principal in an hour, so that the audit has them.
+pub const REFUSALS_LOGGED_MAX: u32 = 60;
+/// Where credentials are required, connections of one host that have not signed in take one in so many of all places at most.
+pub const UNSIGNED_SHARE: u32 = 4;
 /// Principals and hosts whose shares are known at once; past it those who have nothing now are forgotten.
 pub const ACCOUNTS_KEPT_MAX: usize = 10_000;
 /// How long a request waits for its principal's share.

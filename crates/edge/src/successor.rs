@@ -106,14 +106,18 @@ async fn connect(
         };
         tries += 1;
         if environment.clock.now() >= deadline {
-            return Err(Refusal::new(
-                Code::Unavailable,
-                format!(
-                    "cluster {:016x} has taken over from this one and does not answer ({address}: {why}), and nothing was done: send it \
-                     again once it does; if it is lost for good, this cluster can serve again (seachange migrate reopen)",
-                    fence.to.0
+            let (is, remedy) = match is_gateway {
+                true => ("is behind this gateway", ""),
+                false => (
+                    "has taken over from this one",
+                    "; if it is lost for good, this cluster can serve again (seachange migrate reopen)",
                 ),
-            ));
+            };
+            let why = format!(
+                "cluster {:016x} {is} and does not answer ({address}: {why}), and nothing was done: send it again once it does{remedy}",
+                fence.to.0
+            );
+            return Err(Refusal::new(Code::Unavailable, why));
         }
         if (tries as usize).is_multiple_of(fence.addresses.len().max(1)) {
             environment.sleep(REROUTE_PAUSE_MAX / 10).await;

@@ -262,6 +262,10 @@ pub fn explain(error: client::Error) -> Stopped {
         (Exit::Unreachable, Code::NoLeader | Code::ReadUnconfirmed) => {
             "A majority of the voters must be up: seachange status shows who is."
         }
+        // A handshake that fails is no more to the client than a connection that does.
+        (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
+            "Check --ca and --certificate: seachange cert show FILE says what a file holds."
+        }
         (Exit::Unreachable, _) => "Start a node (seachange serve), or name the addresses of one that runs with --at.",
         (Exit::OutcomeUnknown, _) => "Look whether it took effect before you send it again.",
         (_, Code::UnknownApplication) => "seachange app list shows what is installed, and what was removed.",

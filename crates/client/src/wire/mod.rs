@@ -37,7 +37,7 @@ pub use v1::{
     CarriedParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
     ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
 };
-pub use v1::{CertificateRecord, TlsInfo, TlsRequest};
+pub use v1::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};
 pub use v1::{
     ChangedBy, ConsumerPinned, DifferenceSpec, DowncastSpec, FeedSwitched, FollowedRow, PinRequest, RowChange,
     RowChangesParameters, SchemaSpec, StreamSpec,

@@ -8,10 +8,12 @@ use environment::Moment;
 use machine::{Asker, Right, TimeMs, Wish};
 use parking_lot::Mutex;
 
-use crate::limits::REFUSED_KEPT_MAX;
+use crate::limits::{REFUSALS_LOGGED_MAX, REFUSED_KEPT_MAX};
 
 /// How often a client that may do everything still is noted, at most.
 const NOTED_AGAIN: Duration = Duration::from_secs(1);
+
+const HOUR: Duration = Duration::from_secs(3600);
 
 /// Bytes that are kept of why credentials were not taken.
 const WHAT_BYTES_MAX: usize = 300;
@@ -42,9 +44,23 @@ pub(crate) struct Refused {
     all: Mutex<BTreeMap<Attempt, Seen>>,
     /// When somebody without credentials was last noted, by host and right.
     lately: Mutex<BTreeMap<(IpAddr, Right), Moment>>,
+    /// By principal: when its hour began, and how many of its refusals went into the log since.
+    logged: Mutex<BTreeMap<String, (Moment, u32)>>,
 }
 
 impl Refused {
+    /// Whether one more request that will be refused may go into the log.
+    pub fn may_be_logged(&self, principal: &str, now: Moment) -> bool {
+        let mut logged = self.logged.lock();
+        logged.retain(|_, (since, _)| now - *since < HOUR);
+        if logged.len() >= REFUSED_KEPT_MAX && !logged.contains_key(principal) {
+            return false;
+        }
+        let (_, count) = logged.entry(principal.to_owned()).or_insert((now, 0));
+        *count = count.saturating_add(1);
+        *count <= REFUSALS_LOGGED_MAX
+    }
+
     /// Whether it is time to note once more that somebody without credentials does this.
     pub fn is_due(&self, host: IpAddr, right: Right, now: Moment) -> bool {
         let mut lately = self.lately.lock();
@@ -122,6 +138,23 @@ fn shortened(what: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_principal_has_so_many_refusals_in_the_log_an_hour() {
+        let refused = Refused::default();
+        let logged = |name, at| (0..100).filter(|_| refused.may_be_logged(name, Moment(at))).count() as u32;
+        let found = [
+            ("ada", Duration::ZERO),
+            ("ada", HOUR / 2),
+            ("bob", HOUR / 2),
+            ("ada", HOUR),
+        ]
+        .map(|(name, at)| logged(name, at));
+        assert_eq!(
+            found,
+            [REFUSALS_LOGGED_MAX, 0, REFUSALS_LOGGED_MAX, REFUSALS_LOGGED_MAX]
+        );
+    }
 
     #[test]
     fn who_is_refused_is_counted_and_the_list_stays_bounded() {

@@ -124,7 +124,10 @@ impl Frames {
     }
 
     async fn open_session(&self, guest: &Guest) -> Result<FromServer, Refusal> {
-        let body = match self.cluster.catalog().has(Feature::Access) {
+        self.doorkeeper.require(guest, &Wish::to(Right::See))?;
+        let catalog = self.cluster.catalog();
+        let _share = self.doorkeeper.shares.ask(guest, (1, 0), &catalog).await?;
+        let body = match catalog.has(Feature::Access) {
             true => Body::OpenSession.asked_by(guest.asker.clone()),
             false => Body::OpenSession,
         };
@@ -154,8 +157,8 @@ impl Frames {
             false => Consistency::Linearizable,
         };
         let read = Read::Get {
-            application: get.application,
-            table: get.table,
+            application: get.application.clone(),
+            table: get.table.clone(),
             key: get.key,
         };
         let limit = self.limits.request_time_max;
@@ -177,7 +180,9 @@ impl Frames {
                 }
             }
         };
-        match timeout(&self.environment, limit, asked).await {
+        let answer = timeout(&self.environment, limit, asked).await;
+        self.doorkeeper.require_still(guest, &wish)?;
+        match answer {
             // It may have been asked after the other cluster had taken over, and before this node knew.
             Ok(Ok(_)) if catalog().cluster.service.successor().is_some() => Err(handed_over()),
             Ok(Ok(answer)) => match answer.value {

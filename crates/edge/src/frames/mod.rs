@@ -28,6 +28,9 @@ use crate::observe::RouteMeasures;
 use crate::router::Router;
 use crate::stop::Stop;
 use crate::successor;
+
+/// How often the credentials of a client are looked at that is joined with another cluster.
+const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_secs(1);
 use pipe::Pipe;
 
 /// The correlation id of what concerns the whole connection.
@@ -104,7 +107,7 @@ impl Frames {
                         let own = hello.token.take().filter(|token| !entrance::is_passed_on(&token.0));
                         let said = || Secret(entrance::in_place_of_token(&guest.asker));
                         hello.token = Some(own.unwrap_or_else(said));
-                        return self.lead_on(pipe, hello, fence).await;
+                        return self.lead_on(pipe, (hello, &guest), fence).await;
                     }
                     None => self.exchange(&mut pipe, &guest).await,
                 }
@@ -117,7 +120,7 @@ impl Frames {
     }
 
     /// A client that was told where another cluster serves goes there by itself. One that cannot is joined with it.
-    async fn lead_on(&self, mut pipe: Pipe, hello: Hello, fence: &Fence) -> Result<(), String> {
+    async fn lead_on(&self, mut pipe: Pipe, (hello, guest): (Hello, &Guest), fence: &Fence) -> Result<(), String> {
         let more = {
             let more = pin!(timeout(&self.environment, self.limits.idle_time_max, pipe.more()));
             match select(more, pin!(self.stopping.said())).await {
@@ -132,11 +135,21 @@ impl Frames {
                     &self.environment,
                     (fence, self.is_gateway),
                     (hello, pipe.into_parts()),
-                    self.stopping.said(),
+                    self.while_fresh(guest),
                 )
                 .await
             }
         }
+    }
+
+    /// Ends when the node stops, or what the client has shown here is good no more: the other cluster never sees its certificate.
+    async fn while_fresh(&self, guest: &Guest) {
+        let fresh = async {
+            while self.doorkeeper.require_fresh(guest).is_ok() {
+                self.environment.sleep(LOOK_AGAIN).await;
+            }
+        };
+        self.stopping.unless_said(fresh).await;
     }
 
     async fn greet(&self, pipe: &mut Pipe, shown: &Shown) -> Result<(Hello, Guest), String> {
@@ -171,6 +184,7 @@ impl Frames {
             let guest = self
                 .doorkeeper
                 .at_gateway(shown, token.is_some_and(entrance::is_passed_on))?;
+            shown.has_signed_in();
             return Ok((self.welcome(hello)?, guest));
         }
         let guest = self.doorkeeper.greeted(shown, token)?;

@@ -14,15 +14,16 @@ use client::wire::{
 };
 use futures::FutureExt;
 use machine::{
-    Blocker, Body, Catalog, Change, ChangeEvent, ChangeId, ChangeStep, Digest, GoOnWithout, Index, MeterNumber, NodeId,
-    PlanApplication, PlanGuarded, Readiness, RevertCause, Safeguards, Stage, Step, Upgrade,
+    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, ChangeStep, Digest, GoOnWithout, Index, MeterNumber,
+    NodeId, PlanApplication, PlanGuarded, Readiness, RevertCause, Safeguards, Stage, Step, Upgrade,
 };
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::feed::{Feed, Form, last_event_id};
 use super::problems::{ANY, WRITE, problems};
-use super::{Api, Now, apps, check_numbers, conversion, members, parse, parse_or_nothing, programs, rehearsal};
+use super::sign_in::asker_of;
+use super::{Api, Now, apps, check_numbers, conversion, members, parse, parse_or_nothing, programs, quotes, rehearsal};
 use crate::codes::Refusal;
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
 
@@ -39,10 +40,12 @@ problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::Chan
     get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
     responses((status = 200, description = "By id.", body = ChangeList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ChangeList>, Refusal> {
+pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
-    let now = api.now();
-    let changes = catalog.upgrades().map(|upgrade| record(&catalog, upgrade, now));
+    let (now, caller) = (api.now(), asker_of(&headers).caller);
+    let changes = catalog
+        .upgrades()
+        .map(|upgrade| record(&catalog, upgrade, now, caller.as_ref()));
     Ok(Json(ChangeList {
         index: index.0,
         changes: changes.collect(),
@@ -57,9 +60,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ChangeList>
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
     responses((status = 200, description = "By id.", body = AnyChangeList), ListProblems),
 )]
-pub(super) async fn list_all(State(api): State<Arc<Api>>) -> Result<Json<AnyChangeList>, Refusal> {
+pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
-    let now = api.now();
+    let (now, caller) = (api.now(), asker_of(&headers).caller);
     let show = |(id, change): (&ChangeId, &Change)| AnyChange {
         id: id.0,
         kind: change.subject.kind().to_owned(),
@@ -69,7 +72,7 @@ pub(super) async fn list_all(State(api): State<Arc<Api>>) -> Result<Json<AnyChan
         confirm_by_ms: confirm_by(&catalog, *id, now),
         readiness: show_readiness(&catalog, change),
         blockers: show_blockers(&catalog, machine::change::report(&catalog, *id, now.log).blockers, now),
-        history: show_history(change),
+        history: show_history(change, quotes::are_shown(&catalog, change, caller.as_ref())),
     };
     Ok(Json(AnyChangeList {
         index: index.0,
@@ -93,10 +96,12 @@ fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
+    headers: HeaderMap,
 ) -> Result<Json<ChangeRecord>, Refusal> {
+    let caller = asker_of(&headers).caller;
     let (_, catalog) = api.decided_catalog().await?;
     match catalog.upgrade_record(ChangeId(id)) {
-        Some(upgrade) => Ok(Json(record(&catalog, upgrade, api.now()))),
+        Some(upgrade) => Ok(Json(record(&catalog, upgrade, api.now(), caller.as_ref()))),
         None => Err(unknown(id)),
     }
 }
@@ -249,6 +254,7 @@ pub(super) async fn watch(
     Ok(form.answer(Watch {
         api,
         form,
+        caller: asker_of(&headers).caller,
         id: ChangeId(id),
         shown: None,
         ended: false,
@@ -319,16 +325,18 @@ fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Co
     }
 }
 
-/// The change as the API, the command line and the console show it, as of `now`.
+/// The change as the API, the command line and the console show it `to` somebody, as of `now`.
 pub(super) fn record(
     catalog: &Catalog,
     (id, change, upgrade): (ChangeId, &Change, &Upgrade),
     now: Now,
+    to: Option<&Caller>,
 ) -> ChangeRecord {
     let blockers = machine::change::report(catalog, id, now.log).blockers;
     let guarded = catalog.guarded.get(&id);
     let refusals_max = guarded.and_then(|guarded| guarded.safeguards.refusals_max);
-    ChangeRecord {
+    let has_quotes = quotes::are_shown(catalog, change, to);
+    let mut record = ChangeRecord {
         id: id.0,
         kind: ChangeKind::Application,
         application: upgrade.application.clone(),
@@ -352,16 +360,23 @@ pub(super) fn record(
         verified: conversion::verified(catalog, id),
         readiness: show_readiness(catalog, change),
         blockers: show_blockers(catalog, blockers, now),
-        history: show_history(change),
+        history: show_history(change, has_quotes),
+    };
+    if !has_quotes {
+        quotes::withhold(&mut record);
     }
+    record
 }
 
-fn show_history(change: &Change) -> Vec<wire::ChangeEvent> {
+fn show_history(change: &Change, has_quotes: bool) -> Vec<wire::ChangeEvent> {
     let show = |event: &ChangeEvent| wire::ChangeEvent {
         index: event.index.0,
         time_ms: event.time.0,
         code: event.what.code().to_owned(),
-        what: event.to_string(),
+        what: match has_quotes {
+            true => event.to_string(),
+            false => quotes::event_without(event).to_string(),
+        },
     };
     change.history.iter().map(show).collect()
 }
@@ -422,6 +437,7 @@ fn show_readiness(catalog: &Catalog, change: &Change) -> Vec<NodeReadiness> {
 struct Watch {
     api: Arc<Api>,
     form: Form,
+    caller: Option<Caller>,
     id: ChangeId,
     shown: Option<ChangeRecord>,
     ended: bool,
@@ -436,15 +452,18 @@ impl Feed for Watch {
                 return Ok(None);
             };
             // A blocker says how long it has lasted. That alone is no news: what is compared knows no time.
-            let timeless = record(&catalog, upgrade, Now::default());
+            let timeless = record(&catalog, upgrade, Now::default(), self.caller.as_ref());
             if self.shown.as_ref() != Some(&timeless) {
                 self.shown = Some(timeless);
                 let (_, change, _) = upgrade;
                 self.ended = change.stage.is_final();
                 let mut out = Vec::new();
                 let id = change.history.last().map_or(self.id.0, |event| event.index.0);
-                self.form
-                    .put(id, &record(&catalog, upgrade, self.api.now()), &mut out)?;
+                self.form.put(
+                    id,
+                    &record(&catalog, upgrade, self.api.now(), self.caller.as_ref()),
+                    &mut out,
+                )?;
                 return Ok(Some(out.into()));
             }
             drop(catalog);

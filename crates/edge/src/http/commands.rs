@@ -79,7 +79,7 @@ pub(super) async fn submit_first(
 ) -> Result<Response, Refusal> {
     let wish = machine::Wish::within(machine::Right::Send, &names.0, &names.1);
     api.doorkeeper
-        .foresee(&super::sign_in::asker_of(request.headers()), &wish);
+        .foresee(&super::sign_in::asker_of(request.headers()), &wish)?;
     run(&api, names, 1, request).await
 }
 

@@ -41,6 +41,7 @@ pub(crate) mod problem;
 mod problems;
 mod programs;
 mod queries;
+mod quotes;
 mod rehearsal;
 mod removal;
 mod roles;
@@ -172,7 +173,7 @@ impl Api {
     /// Brings a control entry into the log, here or at the leader.
     async fn propose(&self, request: Forward, body: Body, repeatable: bool) -> Result<Routed<Decision>, Refusal> {
         self.doorkeeper
-            .foresee(&request.asker(), &body.wish(&self.cluster.catalog()));
+            .foresee(&request.asker(), &body.wish(&self.cluster.catalog()))?;
         let work = Work {
             bytes: request.body.len(),
             repeatable,

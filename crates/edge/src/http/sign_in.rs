@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
-use machine::Asker;
+use machine::{Asker, Right};
 
 use super::Api;
 use super::takes::{Asked, Takes};
@@ -35,8 +35,14 @@ pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
     let catalog = api.cluster.catalog();
     match api.doorkeeper.shares.ask(&guest, (1, bytes), &catalog).await {
         Ok(_share) => {
+            let is_safe = request.method().is_safe();
             let response = next.run(request).await;
             let (doorkeeper, is_gateway) = (api.doorkeeper.clone(), api.is_gateway);
+            if let Some(read) = asked.wish().filter(|wish| is_safe || wish.right == Right::Query)
+                && let Err(refusal) = doorkeeper.require_still(&guest, &read)
+            {
+                return refusal.into_response();
+            }
             while_allowed(response, api.environment.clock.clone(), move || {
                 is_gateway || asked.wish().is_none_or(|wish| doorkeeper.may_still(&guest, &wish))
             })
@@ -64,7 +70,12 @@ fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest
             expires: None,
             proof: shown.proof.clone(),
         },
-        None if asked.takes == Takes::Nothing => return Ok(None),
+        // Health checks too would fail once plaintext is not taken.
+        None if asked.takes == Takes::Nothing => {
+            return doorkeeper
+                .require_secured(shown.is_secure, shown.peer.ip())
+                .map(|()| None);
+        }
         // A gateway leaves it to those behind it what a token says, and who may do what.
         None if api.is_gateway => doorkeeper.at_gateway(&shown, said.is_some())?,
         None => match (said, authorization(request.headers())) {
@@ -78,8 +89,9 @@ fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest
         None if asked.takes == Takes::Ownership => doorkeeper.require_owner(&guest)?,
         None => {}
     }
-    if !is_members {
-        doorkeeper.seat(&shown, &guest)?;
+    match is_members {
+        true => shown.has_signed_in(),
+        false => doorkeeper.seat(&shown, &guest)?,
     }
     if let Ok(asker) = HeaderValue::from_str(&entrance::write_asker(&guest.asker)) {
         request.headers_mut().insert(ASKER_HEADER, asker);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use client::wire::{CertificateRecord, Code, Planned, TlsInfo, TlsRequest};
+use client::wire::{CertificateRecord, Code, PlaintextClient, Planned, TlsInfo, TlsRequest};
 use credentials::Certificate;
 use machine::{Body, Digest, PlanSecurity, Security};
 
@@ -33,12 +33,18 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, R
         ..environment::Security::default()
     };
     let authorities = keeper.map(|keeper| keeper.authorities()).unwrap_or_default();
+    let plaintext = keeper.map(|keeper| keeper.without_tls()).unwrap_or_default();
+    let plaintext = plaintext.into_iter().map(|(host, ago)| PlaintextClient {
+        host: host.to_string(),
+        ago_ms: ago.as_millis() as u64,
+    });
     Ok(Json(TlsInfo {
         index: index.0,
         only: catalog.cluster.security.tls_only,
         certificate: keeper.and_then(|keeper| keeper.own()).as_ref().map(record),
         authorities: authorities.iter().map(record).collect(),
         against_only: api.environment.network.stands_against(&only),
+        plaintext: plaintext.collect(),
     }))
 }
 

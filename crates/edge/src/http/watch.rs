@@ -10,7 +10,7 @@ use bytes::Bytes;
 use client::wire::{ApplicationInfo, ChangeRecord, Status, WatchRecord, Watched};
 use environment::Moment;
 use futures::FutureExt;
-use machine::{Catalog, Index};
+use machine::{Caller, Catalog, Index};
 use serde::Deserialize;
 
 use super::extract::{Parameters, UrlQuery};
@@ -69,6 +69,7 @@ pub(super) async fn watch(
         heard: api.environment.clock.now(),
         api,
         form,
+        caller: super::sign_in::asker_of(&headers).caller,
         kinds,
         since,
         shown: Shown::default(),
@@ -89,6 +90,7 @@ fn kinds(asked: Option<&str>) -> Result<BTreeSet<&'static str>, Refusal> {
 struct Watch {
     api: Arc<Api>,
     form: Form,
+    caller: Option<Caller>,
     kinds: BTreeSet<&'static str>,
     since: Option<Index>,
     shown: Shown,
@@ -183,14 +185,14 @@ impl Watch {
         for upgrade in catalog.upgrades() {
             let (id, change, _) = upgrade;
             // A blocker says how long it has lasted. That alone is no news: what is compared knows no time.
-            let timeless = changes::record(catalog, upgrade, Now::default());
+            let timeless = changes::record(catalog, upgrade, Now::default(), self.caller.as_ref());
             let last = change.history.last().map(|event| event.index);
             let is_news = match begins {
                 true => !change.stage.is_final() || self.since.is_some_and(|since| last > Some(since)),
                 false => shown.get(&id.0) != Some(&timeless),
             };
             if is_news {
-                let record = changes::record(catalog, upgrade, self.api.now());
+                let record = changes::record(catalog, upgrade, self.api.now(), self.caller.as_ref());
                 news.push(Watched::Change {
                     change: Box::new(record),
                 });

@@ -43,6 +43,8 @@ pub struct State {
     /// What the leader has committed beyond what this node knows of.
     pub beyond: u64,
     pub catalog: Catalog,
+    /// The catalog once this node has caught up for the next read.
+    pub caught_up: Option<Catalog>,
     /// Answers for the next submits, before the usual ones.
     pub submits: VecDeque<Result<Reply, SubmitError>>,
     /// Answers for the next proposals, before the usual ones.
@@ -159,6 +161,7 @@ impl Fake {
                 cut_off: false,
                 beyond: 0,
                 catalog: catalog(),
+                caught_up: None,
                 submits: VecDeque::new(),
                 decisions: VecDeque::new(),
                 reads: VecDeque::new(),
@@ -337,6 +340,9 @@ impl Fake {
     fn look(&self, read: Read, consistency: Consistency) -> Result<ReadAnswer, ReadError> {
         let mut state = self.state.lock();
         state.consistencies.push(consistency);
+        if let Some(catalog) = state.caught_up.take() {
+            state.catalog = catalog;
+        }
         if let Some(scripted) = state.reads.pop_front() {
             return scripted;
         }

@@ -1,5 +1,6 @@
 //! The edge over real sockets, in front of a cluster whose answers the tests decide.
 
+mod access;
 mod batch;
 mod browser;
 mod changes;

@@ -9,6 +9,8 @@ use crate::{Body, Cause, Decision, EVENT_VERSION_FIRST, Index, Outcome, RequestV
 
 /// The stream that says who has asked for what. An application's begin with its name and a dot.
 pub const AUDIT_STREAM: &str = "audit";
+/// Bytes that it keeps of each text of a request that was refused.
+const REFUSED_BYTES_MAX: usize = 300;
 
 /// Who asks for an entry, and from where.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,13 +101,13 @@ impl Machine {
     }
 
     /// Tells the audit what was asked for, and what came of it. In words that stay: nodes compare them.
-    pub(crate) fn tell_audit(&mut self, index: Index, by: &Asker, told: &Told, txn: &mut dyn StateTxn) {
+    pub(crate) fn tell_audit(&mut self, index: Index, by: &Asker, told: &str, txn: &mut dyn StateTxn) {
         let mut value = format!("{{\"index\":{index},\"by\":{}", quoted(by.name()));
         let token = by.caller.as_ref().and_then(|caller| caller.token);
         if let Some(token) = token {
             value += &format!(",\"token\":\"{token}\"");
         }
-        value += &format!(",\"from\":{},{}", quoted(&by.from), told.0);
+        value += &format!(",\"from\":{},{told}", quoted(&by.from));
         value.push('}');
         let stream = AUDIT_STREAM.to_owned();
         self.emit(&stream, (None, value.as_bytes()), EVENT_VERSION_FIRST, txn);
@@ -113,14 +115,10 @@ impl Machine {
 
     /// What the audit will tell of an entry, looked at before it changes anything: none for what it does not tell.
     pub(crate) fn to_tell(&self, body: &Body) -> Option<Told> {
-        body.is_told().then(|| {
-            let (entry, wish) = (body.name(), body.wish(&self.catalog).to_string());
-            let mut told = format!("\"entry\":\"{entry}\",\"right\":{}", quoted(&wish));
-            let detail = body.detail();
-            if !detail.is_empty() {
-                told += &format!(",\"what\":{}", quoted(&detail));
-            }
-            Told(told)
+        body.is_told().then(|| Told {
+            entry: body.name(),
+            right: body.wish(&self.catalog).to_string(),
+            what: body.detail(&self.catalog),
         })
     }
 }
@@ -138,21 +136,30 @@ fn no_right(caller: Option<&Caller>, wish: &Wish<'_>) -> Outcome {
     Outcome::Failed(Cause::Denied { name, wish }.into())
 }
 
-/// What was asked for, as a part of a JSON object.
-pub(crate) struct Told(String);
+/// What was asked for.
+pub(crate) struct Told {
+    entry: &'static str,
+    right: String,
+    what: String,
+}
 
 impl Told {
-    /// With what came of it.
-    pub(crate) fn ended(self, decision: &Decision) -> Told {
-        let outcome = match decision {
-            Decision::Refused { code, .. } => format!("refused\",\"code\":\"{code}"),
+    /// With what came of it, as a part of a JSON object. What was refused may be any text, and is cut short.
+    pub(crate) fn ended(&self, decision: &Decision) -> String {
+        let (outcome, bytes_max) = match decision {
+            Decision::Refused { code, .. } => (format!("refused\",\"code\":\"{code}"), REFUSED_BYTES_MAX),
             Decision::Done { .. }
             | Decision::SessionOpened(_)
             | Decision::Planned(_)
             | Decision::Registered(_)
-            | Decision::Answered(_) => "done".to_owned(),
+            | Decision::Answered(_) => ("done".to_owned(), usize::MAX),
         };
-        Told(format!("{},\"outcome\":\"{outcome}\"", self.0))
+        let short = |text: &str| quoted(&text[..text.floor_char_boundary(bytes_max)]);
+        let mut told = format!("\"entry\":\"{}\",\"right\":{}", self.entry, short(&self.right));
+        if !self.what.is_empty() {
+            told += &format!(",\"what\":{}", short(&self.what));
+        }
+        format!("{told},\"outcome\":\"{outcome}\"")
     }
 }
 

@@ -113,6 +113,10 @@ pub(crate) fn change(
     if let Err((code, reason)) = after.take(asked, time) {
         return refused(code, reason);
     }
+    if after.judge(None, &Wish::to(Right::Administer)).is_yes() {
+        let why = "whoever shows no credentials cannot say who may do what: give the role to a principal";
+        return refused("access_invalid", why);
+    }
     let is_owner = by.caller.as_ref().is_some_and(|caller| caller.owner.is_some());
     if is_owner && after.has_administrator() {
         after.claims.clear();
@@ -253,12 +257,7 @@ impl Access {
     fn give(&mut self, to: Holder, role: String) -> Result<(), No> {
         let (Holder::Principal { name } | Holder::Group { name }) = &to;
         check_principal(name)?;
-        let grants = self.role(&role).ok_or_else(|| unknown_role(&role))?;
-        let is_anyone = to == Holder::from(ANONYMOUS);
-        if is_anyone && grants.iter().any(|grant| grant.right == Right::Administer) {
-            let why = "whoever shows no credentials cannot say who may do what: give the role to a principal";
-            return Err(("access_invalid", why.to_owned()));
-        }
+        self.role(&role).ok_or_else(|| unknown_role(&role))?;
         self.given.entry(to).or_default().insert(role);
         Ok(())
     }

@@ -1,14 +1,14 @@
 //! What exactly was asked for, as the audit tells it. Nodes compare these words: none of them is ever changed.
 
 use super::ChangeAccess;
-use crate::{Body, Step, TokenId};
+use crate::{Body, Catalog, Security, Step, TokenId};
 
-/// Grants that are told of one role.
+/// Grants, roles or authorities that are told of one entry.
 const TOLD_MAX: usize = 32;
 
 impl Body {
     /// In a few words; none where the kind of the entry says it all.
-    pub(super) fn detail(&self) -> String {
+    pub(super) fn detail(&self, catalog: &Catalog) -> String {
         match self {
             Body::PlanApplication(plan) => version(&plan.manifest),
             Body::PlanGuarded(guarded) => version(&guarded.plan.manifest),
@@ -34,9 +34,25 @@ impl Body {
             Body::PlanMigration(plan) => plan.application.clone(),
             Body::ChangeAccess(asked) => asked.detail(),
             Body::ChangeTopic(asked) => asked.detail(),
+            Body::PlanSecurity(plan) => security(&catalog.cluster.security, &plan.security),
             _ => String::new(),
         }
     }
+}
+
+fn security(before: &Security, after: &Security) -> String {
+    let plaintext = if after.tls_only {
+        "refuse plaintext"
+    } else {
+        "take plaintext"
+    };
+    let plaintext = (before.tls_only != after.tls_only).then(|| plaintext.to_owned());
+    let trusted = after.trusted.keys().filter(|known| !before.trusted.contains_key(known));
+    let trusted = trusted.map(|authority| format!("trust {authority}"));
+    let distrusted = after.distrusted.difference(&before.distrusted);
+    let distrusted = distrusted.map(|authority| format!("distrust {authority}"));
+    let all = plaintext.into_iter().chain(trusted).chain(distrusted);
+    all.take(TOLD_MAX).collect::<Vec<_>>().join(", ")
 }
 
 fn version(manifest: &crate::Manifest) -> String {
@@ -64,7 +80,16 @@ impl ChangeAccess {
             ChangeAccess::RemoveRole { role } => format!("remove role {role}"),
             ChangeAccess::Give { to, role } => format!("give {role} to {to}"),
             ChangeAccess::Take { from, role } => format!("take {role} from {from}"),
-            ChangeAccess::AddToken { principal, hash, .. } => format!("token {} for {principal}", TokenId::of(hash)),
+            ChangeAccess::AddToken {
+                principal, hash, roles, ..
+            } => {
+                let roles: String = roles
+                    .iter()
+                    .take(TOLD_MAX)
+                    .map(|role| format!(", give {role}"))
+                    .collect();
+                format!("token {} for {principal}{roles}", TokenId::of(hash))
+            }
             ChangeAccess::RevokeToken { token } => format!("revoke token {token}"),
             ChangeAccess::Require { credentials: true } => "require credentials".to_owned(),
             ChangeAccess::Require { credentials: false } => "require none".to_owned(),

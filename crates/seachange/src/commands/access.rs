@@ -118,7 +118,9 @@ impl Command {
                     .map_err(explain)?;
                 match cluster.json {
                     true => output::json(&changed),
-                    false => output::line("everybody who reaches a node may do everything"),
+                    false => output::line(
+                        "no roles are required: whoever a node lets in may do everything but change rights",
+                    ),
                 }
             }
         }
@@ -132,7 +134,9 @@ fn describe(info: &AccessInfo) -> String {
     };
     let required = match info.required {
         true => "Credentials are required: seachange role list says who may do what.",
-        false => "No credentials are required: everybody who reaches a node may do everything.",
+        false => {
+            "No roles are required (seachange access require): whoever a node lets in may do everything but change rights."
+        }
     };
     format!("You are {}{groups}.\n{required}", output::one_line(&info.you))
 }

@@ -105,6 +105,8 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     let row = |setting: &SettingRecord| {
         let unset = match Setting::named(&setting.name) {
             Some(Setting::RollingSince) => "no roll is under way",
+            Some(Setting::PrincipalRequests | Setting::PrincipalConnections | Setting::PrincipalBytes) => "no limit",
+            Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
             Some(_) | None => "by each node's flag",
         };
         let value = setting

@@ -190,7 +190,9 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     }
     output::line(match info.only {
         true => "The cluster takes nothing but TLS.",
-        false => "Nodes that have a certificate speak TLS, and take connections without it too.",
+        false => {
+            "Nodes that have a certificate speak TLS, and take plaintext too where they listen on loopback or with --insecure-network."
+        }
     })?;
     let heading = ["member", "certificate for", "issued by", "expires"]
         .map(str::to_owned)
@@ -220,13 +222,20 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
 
 async fn look_ahead(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?;
-    let against = ask_members(&admin)
-        .await?
-        .into_iter()
-        .filter_map(|(name, info)| match info {
-            None => Some(format!("{name} does not answer")),
-            Some(info) => Some(format!("{name}: {}", info.against_only?)),
+    let against = ask_members(&admin).await?.into_iter().filter_map(|(name, info)| {
+        let Some(info) = info else {
+            return Some(format!("{name} does not answer"));
+        };
+        let clients = info.plaintext.iter();
+        let clients = clients.map(|client| {
+            format!(
+                "\n  client {} still speaks plaintext, {} s ago",
+                client.host,
+                client.ago_ms / 1000
+            )
         });
+        Some(format!("{name}: {}{}", info.against_only?, clients.collect::<String>()))
+    });
     let against: Vec<String> = against.collect();
     match (cluster.json, against.is_empty()) {
         (true, _) => output::json(&against),

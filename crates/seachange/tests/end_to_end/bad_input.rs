@@ -293,7 +293,7 @@ fn peer_frame(kind: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// A hello of the peer protocol, after its magic.
-fn peer_hello(versions: (u16, u16), cluster: ClusterId) -> Vec<u8> {
+pub fn peer_hello(versions: (u16, u16), cluster: ClusterId) -> Vec<u8> {
     let mut body = Vec::new();
     versions.encode(&mut body);
     (cluster, NodeId(77)).encode(&mut body);

@@ -21,6 +21,7 @@ mod members;
 mod migrate;
 mod observe;
 mod one_node;
+mod peers;
 mod planning;
 mod releases;
 mod replay;

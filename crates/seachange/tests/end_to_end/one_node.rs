@@ -246,6 +246,30 @@ async fn a_node_whose_port_somebody_has_for_a_moment_starts_again_all_the_same()
     cluster.stop().await;
 }
 
+/// What a rehearsal has found quotes rows and replies.
+fn only_readers_see_samples(line: &CommandLine, data: &std::path::Path, change: &str) {
+    let token = data.with_file_name("admin.token").display().to_string();
+    line.ok(&[
+        "access",
+        "begin",
+        "--data",
+        &data.display().to_string(),
+        "--write",
+        &token,
+    ]);
+    let admin = |arguments: &[&str]| line.ok(&[arguments, &["--token-file", &token]].concat());
+    admin(&["access", "require"]);
+    for (grant, sees) in [("read ledger other", false), ("read ledger", true)] {
+        admin(&["role", "set", "some", "--grant", grant]);
+        admin(&["role", "give", "some", "anonymous"]);
+        for asked in [&["change", "show", change, "--json"][..], &["change", "list", "--json"]] {
+            let shown = line.ok(asked);
+            assert_eq!(shown.contains("events:ledger.transfers/fee"), sees, "{shown}");
+        }
+    }
+    admin(&["access", "open"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
     let (cluster, _environment) = cluster(1).await;
@@ -277,6 +301,7 @@ async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
         "{shown}"
     );
     assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 answers");
+    only_readers_see_samples(&line, &cluster.nodes()[0].data(), &id);
     line.ok(&["change", "abort", &id]);
 
     let only = [&asked[..], &["--only-rehearse"]].concat();

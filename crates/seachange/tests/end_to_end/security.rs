@@ -79,6 +79,7 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
     for told in [
         "owner from 127.0.0.1",
         "give clerk to group:ops",
+        "for bob, give client",
         "ada from",
         "scan-seconds 60  refused",
     ] {
@@ -179,6 +180,10 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
         ],
     );
     ada.fails(&["status", "--timeout", "3"], "it does not trust the authority");
+    let audit = new.ok(&["audit"]);
+    for told in ["refuse plaintext", " trust ", " distrust "] {
+        assert!(audit.contains(told), "{told}: {audit}");
+    }
     cluster.stop().await;
 }
 
@@ -296,6 +301,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
         admin.ok(&["access", "require"]);
     }
     there.ok(&["role", "give", "client", "group:ops"]);
+    there.ok(&["role", "give", "gateway", "front"]);
     there.ok(&["send", "ledger", "open", ADA]);
     let token = certificates.file("bob", &there.ok(&["token", "create", "bob", "--role", "reader"]));
     let (ca, certificate) = (certificates.path("ca.crt"), certificates.path("ada.crt"));
@@ -315,7 +321,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
         assert!(ada(cluster).ok(&read).contains("Ada"));
         Signed::new(cluster, &[("--ca", &ca)]).fails(&read, "unauthenticated");
     }
-    let (ca, node) = (certificates.text("ca.crt"), certificates.text("node.crt"));
+    let (ca, own) = (certificates.text("ca.crt"), certificates.text("front.crt"));
     let gateway = [
         "gateway",
         "--to",
@@ -325,7 +331,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
         "--ca",
         &ca,
         "--certificate",
-        &node,
+        &own,
     ];
     let mut gateway = here.line.follow(&gateway);
     let at = gateway.line().trim().rsplit(' ').next().unwrap().to_owned();

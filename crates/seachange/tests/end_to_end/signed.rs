@@ -12,12 +12,13 @@ use crate::binary::{CommandLine, Given, program, run};
 pub struct Certificates(tempfile::TempDir);
 
 impl Certificates {
-    /// An authority, a certificate that is good for every node of a local cluster, and ada's.
+    /// An authority, a certificate that is good for every node of a local cluster, a gateway's, and ada's.
     pub fn new() -> Certificates {
         let certificates = Certificates(tempfile::tempdir().unwrap());
         certificates.make(&["create-ca"]);
         let hosts = ["a", "b", "c", "127.0.0.1"].map(|host| ["--host", host]).concat();
         certificates.make(&[&["create-node", "node"], &hosts[..]].concat());
+        certificates.make(&["create-gateway", "front"]);
         certificates.make(&["create-client", "ada", "--group", "ops"]);
         certificates
     }

@@ -96,7 +96,7 @@ pub use takeover::{
     CarriedParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
     ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
 };
-pub use tls::{CertificateRecord, TlsInfo, TlsRequest};
+pub use tls::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};
 pub use topic::{TopicChanged, TopicList, TopicRecord, TopicRequest};
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use watch::{WatchRecord, Watched};

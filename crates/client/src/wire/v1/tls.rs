@@ -14,6 +14,19 @@ pub struct TlsInfo {
     pub authorities: Vec<CertificateRecord>,
     /// Why this node could not do without plaintext yet, or who could not that has come to it lately; none: all could.
     pub against_only: Option<String>,
+    /// Who has come to this node without TLS in the last minute.
+    #[serde(default)]
+    pub plaintext: Vec<PlaintextClient>,
+}
+
+/// A host that does not speak TLS.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PlaintextClient {
+    /// Its address.
+    pub host: String,
+    /// How long ago it asked last.
+    pub ago_ms: u64,
 }
 
 /// A certificate.

@@ -72,7 +72,8 @@ pub(super) async fn submit(
     let asker = request.asker();
     for alike in batch.commands.chunk_by(|a, b| a.request.command == b.request.command) {
         let wish = Wish::within(Right::Send, &application, &alike[0].request.command);
-        api.doorkeeper.foresee(&asker, &wish);
+        // Each line has an answer of its own, and none reaches the audit.
+        api.doorkeeper.note_lack(&asker, &wish);
     }
     let (answer, waiting) = mpsc::channel(limits::BATCH_ANSWERS_WAITING_MAX);
     let course = Course::new(api, batch, request, answer);

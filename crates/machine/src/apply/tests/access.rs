@@ -270,6 +270,8 @@ fn the_audit_tells_who_asked_for_what_and_what_came_of_it() {
         {"index":8,"by":"ada","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"give client to bob","outcome":"done"}
         {"index":9,"by":"ada","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"require credentials","outcome":"done"}
         {"index":10,"by":"bob","from":"192.0.2.1:5","entry":"MarkDigest","right":"operate","outcome":"refused","code":"permission_denied"}"#]].assert_eq(&told.join("\n"));
+    run.asks(named("bob"), Body::ChangeAccess(give(&"é".repeat(100_000), "admin")));
+    assert!(run.rows.events.last().unwrap().1.value.len() < 500);
 }
 
 #[test]
@@ -317,7 +319,12 @@ fn roles_and_names_are_checked() {
     assert_eq!(run.access(ada(), give("bob", "night")), "done");
     assert_eq!(run.access(ada(), give("bob", "day")), "unknown_role");
     assert_eq!(run.access(ada(), give(ANONYMOUS, "admin")), "access_invalid");
-    assert_eq!(run.access(ada(), give(ANONYMOUS, "reader")), "done");
+    assert_eq!(run.access(ada(), give(ANONYMOUS, "night")), "done");
+    let grown = ChangeAccess::SetRole {
+        role: "night".into(),
+        grants: ["administer".parse().unwrap()].into(),
+    };
+    assert_eq!(run.access(ada(), grown), "access_invalid");
     assert_eq!(run.access(ada(), give(OWNER, "reader")), "access_invalid");
     let longest = "é".repeat(crate::limits::PRINCIPAL_BYTES_MAX / 2);
     assert_eq!(run.access(ada(), give(&longest, "reader")), "done");

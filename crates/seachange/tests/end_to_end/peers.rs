@@ -1,0 +1,102 @@
+//! Whom the peer port takes for a node.
+
+use client::{Http, HttpRequest, Options};
+use environment::Environment;
+use machine::ClusterId;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use seachange::local_cluster::LocalCluster;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::bad_input::peer_hello;
+use crate::binary::{CommandLine, program};
+use crate::signed::{Certificates, Signed};
+
+async fn is_welcomed(environment: Environment, cluster: &LocalCluster) -> bool {
+    let mut stream = environment.network.connect(cluster.nodes()[0].peer()).await.unwrap();
+    let (hello, mut answer) = (peer_hello((1, 1), ClusterId(0)), [0; 9]);
+    stream.write_all(&hello).await.is_ok() && stream.read_exact(&mut answer).await.is_ok() && answer[8] == 2
+}
+
+/// A node with the certificate `own` that cannot start; gives what it says.
+fn cannot_serve(certificates: &Certificates, own: &str, more: &[&str]) -> String {
+    let [ca, own, data] = ["ca.crt", own, "data"].map(|file| certificates.text(file));
+    let serve = [
+        "serve",
+        "--http",
+        "127.0.0.1:0",
+        "--peer",
+        "127.0.0.1:0",
+        "--data",
+        &data,
+    ];
+    let given = CommandLine::at(String::new()).run(&[&serve[..], &["--ca", &ca, "--certificate", &own], more].concat());
+    assert_ne!(given.code, 0, "{given:?}");
+    given.err
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_client_and_no_gateway_is_a_node_and_no_node_joins_with_the_certificate_of_another() {
+    let certificates = Certificates::new();
+    let cluster = certificates.cluster(1, &[]).await;
+    for (name, is_node) in [("node", true), ("front", false), ("ada", false)] {
+        assert_eq!(
+            is_welcomed(certificates.environment(Some(name)), &cluster).await,
+            is_node,
+            "{name}"
+        );
+    }
+    let said = cannot_serve(
+        &certificates,
+        "node.crt",
+        &["--name", "d", "--join", cluster.nodes()[0].peer()],
+    );
+    assert!(said.contains("does not take the caller's certificate"), "{said}");
+    let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
+    assert!(
+        log.contains("is not marked as a node's") && log.contains("give each node one of its own"),
+        "{log}"
+    );
+    assert_eq!(cluster.statuses().await[0].as_ref().unwrap().members.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_an_organisations_certificates_only_those_that_are_named_are_nodes() {
+    let certificates = Certificates::new();
+    let (mut authority, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    certificates.file("ca.crt", &authority.self_signed(&key).unwrap().pem());
+    let issuer = Issuer::new(authority, key);
+    for (file, name) in [("node", "one.Sea.example"), ("wiki", "wiki.example")] {
+        let mut parameters = CertificateParams::new([name.into(), "127.0.0.1".into()]).unwrap();
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        let key = KeyPair::generate().unwrap();
+        certificates.file(
+            &format!("{file}.crt"),
+            &parameters.signed_by(&key, &issuer).unwrap().pem(),
+        );
+        certificates.file(&format!("{file}.key"), &key.serialize_pem());
+    }
+    let said = cannot_serve(&certificates, "node.crt", &[]);
+    assert!(said.contains("--peer-names"), "{said}");
+    let flags = certificates.flags();
+    let flags: Vec<&str> = flags
+        .iter()
+        .map(String::as_str)
+        .chain(["--peer-names", "other, *.sea.example"])
+        .collect();
+    let cluster = LocalCluster::start_with(program(), 2, &flags, certificates.environment(None))
+        .await
+        .unwrap();
+    assert!(is_welcomed(certificates.environment(Some("node")), &cluster).await);
+    assert!(!is_welcomed(certificates.environment(Some("wiki")), &cluster).await);
+
+    // A health check would fail once plaintext is not taken, so it is seen before.
+    let line = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    line.ok(&["tls", "require", "--dry-run"]);
+    let plain = Http::new(environment::real::environment(), Options::new(cluster.addresses())).unwrap();
+    plain.send(&HttpRequest::get("/healthz")).await.unwrap();
+    line.fails(
+        &["tls", "require", "--dry-run"],
+        "client 127.0.0.1 still speaks plaintext, ",
+    );
+}
