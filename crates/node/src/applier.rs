@@ -346,6 +346,9 @@ impl Applier {
 
     fn apply_machine(&mut self, held: &mut Held, index: Index, payload: &[u8]) -> Result<Output, Stop> {
         let mut txn = EntryTxn::new(&mut held.state);
+        if held.machine.catalog().has(machine::Feature::Topics) {
+            txn.split_batches();
+        }
         let mut world = World {
             txn: &mut txn,
             applications: &mut self.applications,

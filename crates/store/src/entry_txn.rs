@@ -1,6 +1,7 @@
 use bytes::Bytes;
 use machine::{Event, EventView, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId, TimeMs};
 
+use crate::limits::STREAM_BATCH_BYTES;
 use crate::state::State;
 use crate::streams::{self, Streams};
 
@@ -11,6 +12,7 @@ pub struct EntryTxn<'a> {
     gathered: Vec<Gathered>,
     /// Producers' batches, each with its stream and first offset.
     batches: Vec<(String, Offset, Bytes)>,
+    batch_bytes_max: usize,
 }
 
 /// Events of one stream that wait.
@@ -40,7 +42,13 @@ impl<'a> EntryTxn<'a> {
             state,
             gathered: Vec::new(),
             batches: Vec::new(),
+            batch_bytes_max: usize::MAX,
         }
+    }
+
+    /// Has a stream's events go on in a further batch after [`STREAM_BATCH_BYTES`], where level 1 writes one batch however large.
+    pub fn split_batches(&mut self) {
+        self.batch_bytes_max = STREAM_BATCH_BYTES;
     }
 
     /// Hands the events of an entry that was applied at `time` to their streams, which still have to be flushed.
@@ -49,7 +57,12 @@ impl<'a> EntryTxn<'a> {
     /// Those of [`Streams::append`].
     pub fn append_events(self, time: TimeMs, streams: &mut Streams) -> Result<(), streams::Error> {
         for gathered in self.gathered {
-            streams.append_views(&gathered.stream, time, gathered.views())?;
+            let mut rest = &gathered.events[..];
+            while let Some(first) = rest.first() {
+                let count = rest.partition_point(|event| event.at - first.at < self.batch_bytes_max);
+                streams.append_views(&gathered.stream, time, gathered.views(&rest[..count]))?;
+                rest = &rest[count..];
+            }
         }
         for (stream, base, batch) in self.batches {
             streams.append_batch(&stream, base, batch.into())?;
@@ -62,7 +75,7 @@ impl EntryTxn<'_> {
     /// The events, each with its stream, in their order in each of those; they go nowhere else.
     pub fn into_events(self) -> impl Iterator<Item = (String, Event)> {
         self.gathered.into_iter().flat_map(|gathered| {
-            let events: Vec<Event> = gathered.views().map(|view| view.to_event()).collect();
+            let events: Vec<Event> = gathered.views(&gathered.events).map(|view| view.to_event()).collect();
             events.into_iter().map(move |event| (gathered.stream.clone(), event))
         })
     }
@@ -82,8 +95,8 @@ impl Gathered {
         self.bytes.extend_from_slice(event.value);
     }
 
-    fn views(&self) -> impl Iterator<Item = EventView<'_>> + Clone {
-        self.events.iter().map(|event| {
+    fn views<'g>(&'g self, events: &'g [Waiting]) -> impl Iterator<Item = EventView<'g>> + Clone {
+        events.iter().map(|event| {
             let value = event.at + event.key_bytes.unwrap_or(0);
             EventView {
                 offset: event.offset,

@@ -53,6 +53,8 @@ pub const STREAM_SEGMENT_BYTES: u64 = 64 << 20;
 pub const STREAM_INDEX_BYTES: u64 = 4 << 10;
 /// Bytes of one read from a segment of a stream.
 pub const STREAM_READ_BYTES: usize = 1 << 20;
+/// Bytes of keys and values after which the events of one entry go on in a further batch. Replicas must agree on it.
+pub const STREAM_BATCH_BYTES: usize = 1 << 20;
 /// Bytes that one batch of a stream may say it has; more is damage.
 pub const STREAM_BATCH_BYTES_MAX: usize = 1 << 30;
 

@@ -616,3 +616,24 @@ async fn of_many_streams_some_stay_open_and_all_are_synced() {
     let again = open(&disk.crash(&mut Dice(7)), &ends).unwrap();
     assert_eq!(all(&again.reader(), &names[STREAMS_OPEN_MAX + 1], 1 << 20), batch(0..2));
 }
+
+#[tokio::test]
+async fn the_events_of_one_entry_go_on_in_further_batches_once_they_are_split() {
+    use machine::StateTxn;
+
+    use crate::limits::STREAM_BATCH_BYTES;
+    use crate::state::{MemoryBackend, State, StateOptions};
+
+    for (is_split, ends) in [(false, &[5][..]), (true, &[2, 4, 5])] {
+        let mut streams = open(&CrashDisk::default(), &[]).unwrap();
+        let mut state = State::open(Arc::new(MemoryBackend::default()), StateOptions::default());
+        let mut txn = crate::EntryTxn::new(&mut state);
+        if is_split {
+            txn.split_batches();
+        }
+        (0..5).for_each(|offset| txn.emit(STREAM, event(offset, 9, STREAM_BATCH_BYTES / 2).view()));
+        txn.append_events(TimeMs(9), &mut streams).unwrap();
+        let batches = streams.tails[STREAM].pieces.iter().map(|piece| piece.next.0);
+        assert_eq!(batches.collect::<Vec<_>>(), ends);
+    }
+}
