@@ -11,6 +11,7 @@ from pathlib import Path
 
 APPS = Path(__file__).resolve().parents[2] / "apps"
 BINARY = os.path.abspath(os.environ["SEACHANGE"])
+BINARY_BEFORE = os.path.abspath(os.environ.get("SEACHANGE_BEFORE", BINARY))
 
 
 def until(what: str, is_so: Callable[[], object], seconds: int = 120) -> None:
@@ -36,9 +37,9 @@ class Cluster:
             self.stop(name, kill=True)
         self.directory.cleanup()
 
-    def start(self, name: str, *flags: str) -> None:
+    def start(self, name: str, *flags: str, binary: str = BINARY) -> None:
         """A node that starts again has its ports of before."""
-        command = [BINARY, "serve", "--json", "--until-stdin-ends", "--name", name, "--data", name, *flags]
+        command = [binary, "serve", "--json", "--until-stdin-ends", "--name", name, "--data", name, *flags]
         for port in ("http", "peer", "kafka"):
             command += [f"--{port}", self.nodes.get(name, {}).get(port, "127.0.0.1:0")]
         if name != "a":

@@ -8,7 +8,7 @@ import time
 import unittest
 from collections import defaultdict
 
-from cluster import APPS, Cluster, until
+from cluster import APPS, BINARY_BEFORE, Cluster, until
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from programs import PROGRAMS, command
@@ -61,7 +61,7 @@ class Changes(unittest.TestCase):
     def setUp(self) -> None:
         self.cluster = self.enterContext(Cluster())
         for name in "abc":
-            self.cluster.start(name)
+            self.cluster.start(name, binary=BINARY_BEFORE)
         self.cluster.run("app", "install", APPS / "flights-1")
         self.traffic = [Traffic(client, self.cluster) for client in PROGRAMS]
         for one in self.traffic:
@@ -91,7 +91,7 @@ class Changes(unittest.TestCase):
         for _ in range(2):
             cluster.stop(leader := cluster.leader(), kill=True)
             self.flows("a leader killed")
-            cluster.start(leader)
+            cluster.start(leader, binary=BINARY_BEFORE)
         for name in "abc":
             cluster.stop(name)
             cluster.start(name)

@@ -136,6 +136,7 @@ class Features(unittest.TestCase):
     def test_transactions_are_refused_with_the_reason(self) -> None:
         with self.assertRaisesRegex(KafkaException, "transactions are not supported"):
             Producer(self.config | {"transactional.id": "x"}).init_transactions(60)
+        until("the log to say it", lambda: "transactions are not supported" in (self.cluster.place / "a.log").read_text())
 
     def test_every_way_to_sign_in_has_the_same_grants(self) -> None:
         cluster, certs = self.cluster, self.cluster.place / "certs"

@@ -138,8 +138,10 @@ pub const GROUPS_MAX: usize = 2000;
 pub const GROUP_MEMBERS_MAX: usize = 1000;
 /// Protocols that one member names.
 pub const GROUP_PROTOCOLS_MAX: usize = 16;
-/// Bytes of one group: subscriptions, assignments, and the metadata of its offsets. New members are taken up to half of it.
+/// Bytes of one group's members, with subscriptions and assignments. New ones are taken up to half of it.
 pub const GROUP_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the metadata of one group's offsets.
+pub const GROUP_METADATA_BYTES_MAX: usize = 1 << 20;
 /// Offsets of all groups in partitions of plain topics.
 pub const GROUP_OFFSETS_MAX: usize = 50_000;
 /// Log time after which a group without members and commits is forgotten.

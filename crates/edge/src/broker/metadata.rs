@@ -9,10 +9,9 @@ use kafka::messages::{
     TopicMetadata,
 };
 use machine::kafka::{Code, Topic, TopicStep};
-use machine::{Catalog, MemberNotes, NodeId, Setting};
+use machine::{Catalog, Feature, MemberNotes, NodeId, Setting};
 
 use super::connection::Connection;
-use super::produce::no_transactions;
 use super::{Broker, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 
@@ -71,6 +70,12 @@ impl Connection {
             Some(_) | None => BTreeMap::new(),
         };
         let (catalog, silent) = (broker.cluster.catalog(), broker.topics.silent());
+        if !catalog.has(Feature::Topics) {
+            broker.tell_refused(
+                self.shown.peer,
+                "Kafka's clients need level 2 of the cluster: see seachange level",
+            );
+        }
         let nodes = distinct(members(&catalog).map(|(node, _)| node).chain([broker.node]).collect());
         let (offline, up): (Vec<NodeId>, Vec<NodeId>) = nodes.iter().partition(|node| silent.contains(node));
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| id_of(Some(*node))).collect();
@@ -146,7 +151,7 @@ impl Connection {
 
     pub(super) async fn find_coordinator(&self, request: FindCoordinator) -> FindCoordinatorResponse {
         let found = match request.is_of_transaction {
-            true => Err(no_transactions()),
+            true => Err(self.no_transactions()),
             false => self
                 .broker
                 .confirmed_leader()

@@ -37,7 +37,7 @@ use crate::entrance::Doorkeeper;
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::stop::Stop;
 
-/// How often the log tells of connections that were closed, at most.
+/// How often the log tells of clients that were refused, at most.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
 /// What all connections share.
@@ -88,6 +88,13 @@ impl Broker {
     pub fn tell_closed(&self, peer: SocketAddr, reason: &str) {
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
+        }
+    }
+
+    /// The same where a client shows no more than a code.
+    fn tell_refused(&self, peer: SocketAddr, reason: &str) {
+        if let Some(also) = self.told.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a Kafka client was refused");
         }
     }
 

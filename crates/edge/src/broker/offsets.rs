@@ -22,14 +22,19 @@ type Wanted = (u32, Result<(Option<Offset>, String), Code>);
 impl Connection {
     pub(super) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
         let by = (request.generation >= 0).then(|| identity(request.member, request.instance, request.generation));
+        // Apply would take a negative offset for one that is deleted, which takes no member.
+        let is_outsider = by.is_none()
+            && self
+                .broker
+                .group(&request.group)
+                .is_some_and(|group| !group.members.is_empty());
         let wanted = each(request.topics, |_, commit| {
-            match commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
-                true => (
-                    commit.partition,
-                    Ok((commit.offset.try_into().ok().map(Offset), commit.metadata)),
-                ),
-                false => (commit.partition, Err(Code::OFFSET_METADATA_TOO_LARGE)),
-            }
+            let wanted = match commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
+                _ if is_outsider => Err(Code::UNKNOWN_MEMBER_ID),
+                true => Ok((commit.offset.try_into().ok().map(Offset), commit.metadata)),
+                false => Err(Code::OFFSET_METADATA_TOO_LARGE),
+            };
+            (commit.partition, wanted)
         });
         OffsetCommitResponse {
             throttle_ms: 0,

@@ -15,13 +15,14 @@ use super::coordinator::as_coordinator;
 use super::packer::{Queued, answered};
 use super::{add, flat};
 
-/// Of the errors on which every client gives up at once, this one comes nearest.
-pub(super) fn no_transactions() -> Refusal {
-    Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-        .because("transactions are not supported: leave transactional.id out; idempotent producers work")
-}
-
 impl Connection {
+    /// Of the errors on which every client gives up at once, this one comes nearest. Java's shows no words, so the log has them too.
+    pub(super) fn no_transactions(&self) -> Refusal {
+        let reason = "transactions are not supported: leave transactional.id out; idempotent producers work";
+        self.broker.tell_refused(self.shown.peer, reason);
+        Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.because(reason)
+    }
+
     /// Queues the batches; the response waits until they are committed and applied, with `acks=1` too.
     pub(super) async fn produce(&self, header: Header, request: messages::Produce) -> Response {
         let clock = &self.broker.environment.clock;
@@ -36,7 +37,7 @@ impl Connection {
                 ..Default::default()
             };
             let answer = match request.acks {
-                _ if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) => Err(no_transactions()),
+                _ if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) => Err(self.no_transactions()),
                 _ if clock.now() > deadline => Err(Code::REQUEST_TIMED_OUT.into()),
                 -1..=1 => self.queue(topic, batch.clone(), &mut produced).await,
                 _ => Err(Code::INVALID_REQUIRED_ACKS.into()),
@@ -123,7 +124,7 @@ impl Connection {
 
     pub(super) async fn init_producer_id(&self, request: InitProducerId) -> InitProducerIdResponse {
         let id = match request.transactional_id {
-            Some(id) if !id.is_empty() => Err(no_transactions()),
+            Some(id) if !id.is_empty() => Err(self.no_transactions()),
             Some(_) | None => self.new_producer().await.map_err(as_coordinator),
         };
         InitProducerIdResponse {

@@ -17,7 +17,7 @@ pub enum Cleaning {
         /// Up to where, at most.
         before: Offset,
     },
-    /// Forgets producers, groups and tombstones whose time has come.
+    /// Forgets producers, groups, tombstones and deleted partitions whose time has come.
     Expire,
 }
 variants!(Cleaning {
@@ -27,14 +27,26 @@ variants!(Cleaning {
 
 /// What is looked at again at some time.
 pub(super) enum Expiry {
-    Producer { id: u64 },
-    Group { name: String },
-    Tombstone { stream: String, offset: Offset },
+    Producer {
+        id: u64,
+    },
+    Group {
+        name: String,
+    },
+    Tombstone {
+        stream: String,
+        offset: Offset,
+    },
+    /// Of a topic that was deleted.
+    Stream {
+        stream: String,
+    },
 }
 variants!(Expiry {
     1 Producer { id },
     2 Group { name },
     3 Tombstone { stream, offset },
+    4 Stream { stream },
 });
 
 impl Expiry {
@@ -115,6 +127,10 @@ impl Applying<'_, '_> {
                 Expiry::Producer { id } => self.expire_producer(id)?,
                 Expiry::Group { name } => self.expire_group(&name, due)?,
                 Expiry::Tombstone { stream, offset } => self.expire_tombstone(stream, offset)?,
+                Expiry::Stream { stream } => {
+                    self.machine.position.streams.remove(&stream);
+                    self.machine.stream_starts_mut().remove(&stream);
+                }
             }
         }
         self.machine.kafka.expiry_next = expiry_next(&*self.world.txn)?;

@@ -56,7 +56,8 @@ impl Applying<'_, '_> {
         let generation = u64::from(group.generation) + u64::from(group.is_joining());
         if before.as_deref() != Some(&group) {
             let is_one_more = before.is_none() && self.machine.kafka.groups.len() >= limits::GROUPS_MAX;
-            let is_large = group.members.len() > limits::GROUP_MEMBERS_MAX || group.to_bytes().len() > bytes_max;
+            let is_large =
+                group.members.len() > limits::GROUP_MEMBERS_MAX || group.members.to_bytes().len() > bytes_max;
             if is_one_more || is_large {
                 return Err(Code::GROUP_MAX_SIZE_REACHED.into());
             }
@@ -101,7 +102,8 @@ impl Applying<'_, '_> {
             .iter()
             .filter(|(stream, offset)| offset.is_some() && consumers.get(stream, name).is_none());
         let (of_partitions, others): (Vec<_>, Vec<_>) = new.partition(|(stream, _)| is_partition(stream));
-        if (!others.is_empty() && consumers.count() + others.len() > limits::CONSUMERS_MAX)
+        if group.metadata.to_bytes().len() > limits::GROUP_METADATA_BYTES_MAX
+            || (!others.is_empty() && consumers.count() + others.len() > limits::CONSUMERS_MAX)
             || (!of_partitions.is_empty()
                 && consumers.count_of_partitions() + of_partitions.len() > limits::GROUP_OFFSETS_MAX)
         {
@@ -196,12 +198,16 @@ impl Applying<'_, '_> {
     }
 }
 
-/// How large a step may leave its group. Nothing keeps a rebalance from ending, or a member from leaving.
+/// How large a step may leave the members of its group. Nothing keeps a rebalance from ending, or a member from leaving.
 fn bytes_max(step: &GroupStep) -> usize {
     match step {
         GroupStep::Join { is_new: true, .. } => limits::GROUP_BYTES_MAX / 2,
-        GroupStep::Join { .. } | GroupStep::Assign { .. } | GroupStep::Commit { .. } => limits::GROUP_BYTES_MAX,
-        GroupStep::Leave { .. } | GroupStep::Evict { .. } | GroupStep::Settle { .. } | GroupStep::Delete => usize::MAX,
+        GroupStep::Join { .. } | GroupStep::Assign { .. } => limits::GROUP_BYTES_MAX,
+        GroupStep::Commit { .. }
+        | GroupStep::Leave { .. }
+        | GroupStep::Evict { .. }
+        | GroupStep::Settle { .. }
+        | GroupStep::Delete => usize::MAX,
     }
 }
 

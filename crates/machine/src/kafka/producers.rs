@@ -3,7 +3,7 @@
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
 use super::{Applying, Code, Sequenced, Undone, name_of};
-use crate::{Caller, Offset, StateError, TimeMs, limits, record};
+use crate::{Caller, Index, Offset, Right, StateError, TimeMs, Wish, limits, record};
 
 /// Sequences are 31 bits wide, and go on with 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
@@ -27,16 +27,22 @@ struct Appended {
     first: u32,
     count: u32,
     base: Offset,
+    /// The entry that created its topic.
+    topic: Index,
 }
 record!(Appended {
     epoch,
     first,
     count,
-    base
+    base,
+    topic
 });
 
 impl Applying<'_, '_> {
     pub(super) fn new_producer(&mut self, place: usize, caller: Option<&Caller>) -> Result<u64, Undone> {
+        if !self.machine.catalog.allows(caller, &Wish::to(Right::Send)) {
+            self.require(caller, &Wish::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        }
         let number = self
             .index
             .0
@@ -83,17 +89,24 @@ impl Applying<'_, '_> {
                 .into());
         }
         let is_whole = known.as_ref().is_some_and(|known| known.is_whole);
-        // By the topic's name: a producer counts on when its topic is created again.
+        // By the topic's name: when a topic is created again, some producers count on, and others begin anew.
         let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
         let mut batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
+        let topic = self
+            .machine
+            .catalog
+            .topics
+            .get(topic)
+            .map_or(Index(0), |topic| topic.id);
         if let Some(retried) = batches
             .iter()
-            .find(|batch| (batch.epoch, batch.first, batch.count) == (epoch, first, count))
+            .find(|batch| (batch.topic, batch.epoch, batch.first, batch.count) == (topic, epoch, first, count))
         {
             return Ok(retried.base);
         }
         let expected = match batches.last() {
             Some(last) if epoch < last.epoch => return Err(Code::INVALID_PRODUCER_EPOCH.into()),
+            Some(last) if last.topic != topic && first == 0 => 0,
             Some(last) if epoch == last.epoch => last.first.wrapping_add(last.count) & SEQUENCE_MASK,
             None if !is_whole => first,
             Some(_) | None => 0,
@@ -109,6 +122,7 @@ impl Applying<'_, '_> {
             first,
             count,
             base,
+            topic,
         });
         batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_KEPT));
         self.put(&key, &batches)?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::cleaning::Expiry;
 use super::source::{COMMANDS, REPLIES};
 use super::{Applying, config};
 use crate::{
@@ -223,7 +224,9 @@ impl Machine {
                 for stream in topic.streams() {
                     self.consumers.remove_all(&stream);
                     if let Some(end) = self.position.streams.get(&stream).copied() {
-                        self.stream_starts_mut().insert(stream, end);
+                        // Its records go by its start, and then the stream itself.
+                        self.stream_starts_mut().insert(stream.clone(), end);
+                        Applying::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
                     }
                 }
                 self.catalog_mut().topics.remove(&topic.name);

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use environment::Moment;
 use machine::kafka::{Config, Topic, is_partition};
-use machine::{Body, Catalog, Offset, Setting, TrimStreams};
+use machine::{Body, Catalog, Offset, Setting, TimeMs, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
 
 use super::{Due, Duty, Look};
 use crate::limits::RETENTION_INTERVAL;
+
+/// See [`start_within`].
+const OVERDUE_MS_MIN: u64 = 60_000;
 
 /// What is kept of each stream. Events go by whole segments, and never the one that is being written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -52,7 +55,12 @@ impl Duty for Trims {
             .filter_map(|(stream, extent)| Some((stream.clone(), retention.start_of(extent, now_ms)?)))
             .collect();
         for topic in look.catalog().topics.values() {
-            let start = |stream| partition_start(topic, spans.get(&stream)?, now_ms).map(|start| (stream, start));
+            let start = |stream: String| {
+                let extent = spans.get(&stream)?;
+                let within = || start_within(topic, extent, now_ms, |time| self.streams.near(&stream, time));
+                let start = partition_start(topic, extent, now_ms).or_else(within)?;
+                Some((stream, start))
+            };
             starts.extend(topic.streams().filter_map(start));
         }
         let what = format!("trimming streams to what is to be kept: {starts:?}");
@@ -72,6 +80,20 @@ fn partition_start(topic: &Topic, extent: &StreamSpan, now_ms: u64) -> Option<Of
     }
     let age = age_ms.map(Duration::from_millis);
     Retention { bytes, age }.start_of(extent, now_ms)
+}
+
+/// A partition that is written to slowly fills no segment in years, so it also begins later within one. That waits until records are
+/// a tenth too old, since each trim takes a checkpoint. `near` gives an offset before which all records are older than a time.
+fn start_within(
+    topic: &Topic,
+    extent: &StreamSpan,
+    now_ms: u64,
+    near: impl Fn(TimeMs) -> Option<Offset>,
+) -> Option<Offset> {
+    let age_ms = topic.retention(Config::RETENTION_MS)?;
+    let oldest_ms = now_ms.checked_sub(age_ms)?;
+    let overdue = near(TimeMs(oldest_ms.checked_sub((age_ms / 10).max(OVERDUE_MS_MIN))?))?;
+    near(TimeMs(oldest_ms)).filter(|_| overdue > extent.start)
 }
 
 impl Retention {
@@ -225,6 +247,19 @@ mod tests {
         assert_eq!(start("retention.ms", "25000", 40), Some(10));
         assert_eq!(start("retention.ms", "25000", 76), Some(50));
         assert_eq!(start("retention.ms", "-1", 1 << 40), None);
+    }
+
+    #[test]
+    fn a_slow_partition_begins_later_within_its_one_segment_now_and_then() {
+        const DAY_MS: u64 = 24 * 3600 * 1000;
+        // A record a day, kept for seven.
+        let near = |time: TimeMs| Some(Offset(time.0.div_ceil(DAY_MS)));
+        let start = |start, hours: u64| start_within(&Topic::default(), &extent(start, 1), hours * DAY_MS / 24, near);
+        assert_eq!(start(0, 6 * 24), None);
+        assert_eq!(start(0, 7 * 24 + 16), None);
+        assert_eq!(start(0, 7 * 24 + 17), Some(Offset(1)));
+        assert_eq!(start(1, 8 * 24 + 16), None);
+        assert_eq!(start(1, 12 * 24), Some(Offset(5)));
     }
 
     #[test]

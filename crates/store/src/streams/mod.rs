@@ -1,4 +1,4 @@
-//! Streams: events in order, in append-only segments of Kafka record batches, one batch for each entry and stream.
+//! Streams: events in order, in append-only segments of Kafka record batches. No batch has events of two entries.
 //!
 //! Nothing is synced until a checkpoint of the state asks for it: the state holds each stream's end, and what lies
 //! beyond is cut when the streams are opened and made again by replay, byte for byte the same. The state also says where
@@ -66,6 +66,8 @@ pub struct Streams {
     listed: Arc<()>,
     /// What could not be removed because of one.
     postponed: Trimmed,
+    /// Directories of streams that are no more, until a durable state says so too.
+    forgotten: BTreeSet<PathBuf>,
     /// Streams with something in their buffers.
     touched: BTreeSet<String>,
     /// Written since the last sync.
@@ -141,6 +143,7 @@ impl Streams {
             listed: Arc::default(),
             postponed: Trimmed::default(),
             trimmed_anew: false,
+            forgotten: BTreeSet::new(),
             touched: BTreeSet::new(),
             unsynced: Unsynced::default(),
         };

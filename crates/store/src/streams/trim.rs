@@ -4,6 +4,7 @@
 //! files hold all that the state asks for, and what is too much is removed when the streams are opened.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use super::{Error, Streams};
 #[derive(Debug, Clone, Default)]
 pub struct Trimmed {
     extents: BTreeMap<String, (Offset, Offset)>,
+    forgotten: BTreeSet<PathBuf>,
 }
 
 /// Files that nobody will ask for again. Holds no borrow of the streams.
@@ -25,6 +27,8 @@ pub struct Removal {
     disk: Arc<dyn Disk>,
     files: Vec<PathBuf>,
     directories: BTreeSet<PathBuf>,
+    /// Directories that go as a whole.
+    forgotten: Vec<PathBuf>,
 }
 
 impl Removal {
@@ -33,11 +37,19 @@ impl Removal {
     /// # Errors
     /// [`Error::Disk`]: some of them are still there.
     pub fn run(self) -> Result<(), Error> {
+        // Another removal may have taken a whole directory meanwhile; and of some streams nothing was ever flushed.
+        let done = |path: &PathBuf, result: io::Result<()>| match result {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result.map_err(Error::disk(path)),
+        };
         for file in &self.files {
-            self.disk.remove_file(file).map_err(Error::disk(file))?;
+            done(file, self.disk.remove_file(file))?;
         }
         for directory in &self.directories {
-            self.disk.sync_dir(directory).map_err(Error::disk(directory))?;
+            done(directory, self.disk.sync_dir(directory))?;
+        }
+        for directory in &self.forgotten {
+            done(directory, self.disk.remove_dir_all(directory))?;
         }
         Ok(())
     }
@@ -56,6 +68,7 @@ pub(super) fn gone(segments: &[Segment], start: Offset, end: Offset) -> usize {
 impl Streams {
     /// Streams begin there from now on; readers see it with the next [`Streams::flush`]. To be called behind each entry,
     /// since the event that follows on a stream without any begins a segment: on every replica, and again after a crash.
+    /// A stream that had a start and has none now is no more, and its name is never used again.
     /// Does nothing where the starts are the same value as before.
     pub fn trim(&mut self, starts: &Arc<BTreeMap<String, Offset>>) {
         if Arc::ptr_eq(&self.starts, starts) {
@@ -69,6 +82,11 @@ impl Streams {
                 None if *start > Offset(0) => self.add(stream, *start, *start, Vec::new()),
                 Some(_) | None => {}
             }
+        }
+        for stream in self.starts.keys().filter(|stream| !starts.contains_key(*stream)) {
+            self.shared.streams.write().remove(stream);
+            self.forgotten
+                .extend(self.tails.remove(stream).map(|tail| tail.directory));
         }
         self.starts = starts.clone();
         self.trimmed_anew = true;
@@ -100,6 +118,7 @@ impl Streams {
         });
         Trimmed {
             extents: extents.collect(),
+            forgotten: self.forgotten.clone(),
         }
     }
 
@@ -120,12 +139,18 @@ impl Streams {
             disk: self.disk.clone(),
             files: Vec::new(),
             directories: BTreeSet::new(),
+            forgotten: Vec::new(),
         };
         if Arc::strong_count(&self.listed) > 1 {
             self.postponed = trimmed.clone();
             return removal;
         }
         self.postponed = Trimmed::default();
+        let forgotten = trimmed
+            .forgotten
+            .iter()
+            .filter_map(|directory| self.forgotten.take(directory));
+        removal.forgotten.extend(forgotten);
         for (stream, (start, end)) in &trimmed.extents {
             let Some(tail) = self.tails.get(stream) else {
                 continue;

@@ -182,6 +182,10 @@ fn each_command_runs_once_and_leaves_its_reply() {
     .assert_eq(&replies);
     run.create("t", 1, &[]);
     assert_eq!(run.ask_as("eve", batch(1, 0, 0)), Err(Code::TOPIC_AUTHORIZATION_FAILED));
+    assert_eq!(
+        run.ask_as("eve", Operation::NewProducer),
+        Err(Code::CLUSTER_AUTHORIZATION_FAILED)
+    );
 }
 
 #[test]
@@ -293,4 +297,24 @@ fn topics_that_cannot_be_are_refused() {
         run.create(&"X".repeat(TOPIC_NAME_BYTES_MAX), PARTITIONS_MAX - 2, &[]),
         "done"
     );
+}
+
+#[test]
+fn a_topic_that_is_created_again_takes_a_producer_that_begins_anew_or_counts_on() {
+    let mut run = Run::with_topic(&[]);
+    let id = run.operate(Operation::NewProducer).unwrap();
+    for firsts in [[0, 2], [0, 2], [4, 6]] {
+        assert_eq!(
+            run.operate(batch(id, 0, firsts[1])),
+            Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER)
+        );
+        assert_eq!(firsts.map(|first| run.operate(batch(id, 0, first))), [Ok(0), Ok(2)]);
+        let stream = run.machine.catalog().topics["t"].stream(0);
+        assert_eq!(run.machine.position.streams[&stream], Offset(4));
+        run.topic("t", TopicStep::Delete);
+        run.create("t", 1, &[]);
+    }
+    run.clean_after(0);
+    assert!(!run.machine.position.streams.keys().any(|stream| is_partition(stream)));
+    assert!(run.machine.stream_starts().is_empty());
 }

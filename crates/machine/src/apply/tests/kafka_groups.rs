@@ -182,3 +182,24 @@ fn groups_are_bounded() {
     run.topic("wide", TopicStep::Delete);
     assert_eq!(run.machine.consumers().iter().count(), 0);
 }
+
+#[test]
+fn metadata_has_a_bound_of_its_own_and_keeps_no_member_out() {
+    let mut run = Run::with_topic(&[]);
+    let with = |bytes| {
+        let (topic, metadata) = ("t".into(), "x".repeat(bytes));
+        let offsets = vec![Committed {
+            topic,
+            partition: 0,
+            offset: Some(Offset(0)),
+            metadata,
+        }];
+        GroupStep::Commit { by: None, offsets }
+    };
+    assert_eq!(
+        run.in_group(with(GROUP_METADATA_BYTES_MAX)),
+        Err(Code::INVALID_COMMIT_OFFSET_SIZE)
+    );
+    assert_eq!(run.in_group(with(GROUP_METADATA_BYTES_MAX - 100)), Ok(0));
+    assert_eq!(run.in_group(join("a", None, &["range"])), Ok(1));
+}

@@ -97,6 +97,21 @@ async fn each_refusal_has_its_code_and_leaves_nothing() {
         };
         assert_eq!(leader.call(&join).await.code, code);
     }
+    let from_outside = OffsetCommit {
+        group: "g".into(),
+        topics: vec![(
+            "t".into(),
+            vec![Commit {
+                offset: -1,
+                ..Default::default()
+            }],
+        )],
+        ..Default::default()
+    };
+    assert_eq!(
+        leader.call(&from_outside).await.topics[0].1,
+        [(0, Code::UNKNOWN_MEMBER_ID)]
+    );
     let topic = crate::served::json_of(&line.ok(&["topic", "list", "--json"]));
     assert!(
         line.fails(1, &["tail", topic["partitions"][0].as_str().unwrap()])

@@ -326,3 +326,18 @@ fn assert_same_as_if_it_never_crashed(disk: &CrashDisk, history: &[(u64, u64)]) 
     assert!(!here.is_empty() && here.len() <= whole.len());
     assert!(here == whole[whole.len() - here.len()..]);
 }
+
+#[tokio::test]
+async fn the_files_of_a_stream_that_is_no_more_go_once_that_is_durable() {
+    let (disk, mut streams) = filled();
+    let (files_before, end) = (files(&disk), streams.next(STREAM));
+    streams.trim(&starts(end.0));
+    streams.trim(&Arc::default());
+    streams.flush().unwrap();
+    assert!(streams.reader().spans().is_empty() && streams.tails.is_empty());
+    streams.remove_trimmed(&Trimmed::default()).run().unwrap();
+    assert_eq!(files(&disk), files_before);
+    let trimmed = streams.trimmed();
+    streams.remove_trimmed(&trimmed).run().unwrap();
+    assert!(disk.paths().is_empty() && streams.forgotten.is_empty());
+}
