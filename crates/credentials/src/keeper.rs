@@ -182,6 +182,9 @@ impl Keeper {
         let Some(own) = own.filter(|own| own.is_servers) else {
             return Some("it has no certificate of its own (--certificate)".to_owned());
         };
+        if let Err(why) = self.peer_names.admit(&own) {
+            return Some(why);
+        }
         if own.expires_ms <= self.clock.wall_ms() {
             return Some("its certificate has expired: make a new one (seachange cert create-node)".to_owned());
         }
@@ -332,6 +335,11 @@ impl Keeper {
         }
     }
 
+    /// Whether the own certificate is a node's, and not a gateway's or a client's.
+    fn is_nodes(&self, ready: &Ready) -> bool {
+        ready.own.as_ref().is_some_and(|own| self.peer_names.admit(own).is_ok())
+    }
+
     /// What the files hold now. What cannot be used changes nothing, and is told once.
     fn ready(&self) -> Arc<Ready> {
         let mut state = self.state.lock();
@@ -355,6 +363,10 @@ impl Keeper {
         });
         match read {
             Ok(Some((bytes, ready))) => {
+                let own = ready.own.as_ref().filter(|_| self.is_nodes(&state.now));
+                if let Some(Err(trouble)) = own.map(|own| self.peer_names.admit(own)) {
+                    tracing::warn!(trouble, "new connections to members will be refused");
+                }
                 let expires = ready.own.as_ref().map_or(0, |own| own.expires_ms);
                 tracing::info!(
                     expires_ms = expires,

@@ -47,7 +47,7 @@ pub trait Network: Send + Sync {
     fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
         Box::pin(async { Ok((stream, None)) })
     }
-    /// Changes whenever this side has another certificate to show: connections that are kept for long are then made anew.
+    /// Changes whenever this side has another certificate, or trusts other authorities: connections that are kept for long are then made anew.
     fn certificate_number(&self) -> u64 {
         0
     }

@@ -320,3 +320,18 @@ async fn a_node_is_not_heard_any_more_once_its_authority_is_distrusted() {
         assert_eq!(called.read_u8().await.is_ok(), is_heard);
     }
 }
+
+#[tokio::test]
+async fn a_node_whose_new_certificate_is_no_nodes_holds_up_a_change() {
+    let site = Site::new();
+    site.node("a", 365);
+    let a = site.open("a");
+    assert_eq!(a.stands_against(&Security::default()), None);
+    site.write("a", site.authority().gateway("a", &[], 365).unwrap());
+    site.clock.0.fetch_add(2000, Ordering::Relaxed);
+    assert!(
+        a.stands_against(&Security::default())
+            .unwrap()
+            .contains("is not marked as a node's")
+    );
+}

@@ -57,8 +57,9 @@ struct Held {
 
 impl Connection {
     async fn held(&self) -> Result<Vec<Held>, Refusal> {
+        let catalog = self.broker.fresh().await?;
         self.require(&Wish::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        Ok(all_held(&self.broker.fresh().await?.cluster.access))
+        Ok(all_held(&catalog.cluster.access))
     }
 
     pub(super) async fn describe_acls(&self, request: DescribeAcls) -> DescribeAclsResponse {

@@ -24,6 +24,7 @@ impl Connection {
         let by = (request.generation >= 0).then(|| identity(request.member, request.instance, request.generation));
         // Apply would take a negative offset for one that is deleted, which takes no member.
         let is_outsider = by.is_none()
+            && self.broker.coordinate().await.is_ok()
             && self
                 .broker
                 .group(&request.group)

@@ -63,16 +63,20 @@ pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
 pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
     let (now, caller) = (api.now(), asker_of(&headers).caller);
-    let show = |(id, change): (&ChangeId, &Change)| AnyChange {
-        id: id.0,
-        kind: change.subject.kind().to_owned(),
-        subject: change.subject.to_string(),
-        stage: show_stage(change.stage),
-        switch_index: change.switch_index.map(|index| index.0),
-        confirm_by_ms: confirm_by(&catalog, *id, now),
-        readiness: show_readiness(&catalog, change),
-        blockers: show_blockers(&catalog, machine::change::report(&catalog, *id, now.log).blockers, now),
-        history: show_history(change, quotes::are_shown(&catalog, change, caller.as_ref())),
+    let show = |(id, change): (&ChangeId, &Change)| {
+        let has_quotes = quotes::are_shown(&catalog, change, caller.as_ref());
+        let blockers = quotes::blockers(machine::change::report(&catalog, *id, now.log).blockers, has_quotes);
+        AnyChange {
+            id: id.0,
+            kind: change.subject.kind().to_owned(),
+            subject: change.subject.to_string(),
+            stage: show_stage(change.stage),
+            switch_index: change.switch_index.map(|index| index.0),
+            confirm_by_ms: confirm_by(&catalog, *id, now),
+            readiness: show_readiness(&catalog, change),
+            blockers: show_blockers(&catalog, blockers, now),
+            history: show_history(change, has_quotes),
+        }
     };
     Ok(Json(AnyChangeList {
         index: index.0,
@@ -359,7 +363,7 @@ pub(super) fn record(
         rehearsal: rehearsal::record(catalog, id),
         verified: conversion::verified(catalog, id),
         readiness: show_readiness(catalog, change),
-        blockers: show_blockers(catalog, blockers, now),
+        blockers: show_blockers(catalog, quotes::blockers(blockers, has_quotes), now),
         history: show_history(change, has_quotes),
     };
     if !has_quotes {

@@ -1,8 +1,8 @@
-//! The record of a change quotes rows and replies: what its rehearsal has found, and why it was taken back. Everybody with any right
+//! The record of a change quotes rows and replies: what its rehearsal and the trial of its rows have found, and why it was taken back. Everybody with any right
 //! sees changes, and not everybody may see those.
 
 use client::wire::ChangeRecord;
-use machine::{Caller, Catalog, Change, ChangeEvent, Happened, Right, Subject, Wish};
+use machine::{Awaited, Blocker, Caller, Catalog, Change, ChangeEvent, Happened, Right, Subject, Wish};
 
 /// Whoever may change the application, or read all of its tables.
 pub(super) fn are_shown(catalog: &Catalog, change: &Change, to: Option<&Caller>) -> bool {
@@ -21,8 +21,20 @@ pub(super) fn event_without(event: &ChangeEvent) -> ChangeEvent {
         *sample = None;
     } else if let Happened::TakenBack { cause, .. } = &mut event.what {
         *cause = None;
+    } else if let Happened::RowsVerified { tally, .. } = &mut event.what {
+        tally.first = None;
     }
     event
+}
+
+/// What it waits for, with them or without.
+pub(super) fn blockers(mut blockers: Vec<Blocker>, are_shown: bool) -> Vec<Blocker> {
+    for blocker in blockers.iter_mut().filter(|_| !are_shown) {
+        if let Awaited::ApprovalOfRows { tally, .. } = &mut blocker.what {
+            tally.first = None;
+        }
+    }
+    blockers
 }
 
 /// Takes them out of the rest.
@@ -33,4 +45,56 @@ pub(super) fn withhold(record: &mut ChangeRecord) {
         .for_each(|rehearsal| rehearsal.samples.clear());
     record.verified.iter_mut().for_each(|verified| verified.samples.clear());
     record.reverted.iter_mut().for_each(|reverted| reverted.cause = None);
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{ChangeId, Index, Named, NodeId, RowTally, TimeMs, Unconverted};
+
+    use super::*;
+
+    #[test]
+    fn a_row_that_did_not_come_through_is_counted_and_not_quoted() {
+        let first = Some(Unconverted {
+            key: "ada".into(),
+            why: "a secret".into(),
+        });
+        let (node, tally) = (
+            Named {
+                node: NodeId(1),
+                name: "a".into(),
+            },
+            RowTally {
+                rows: 2,
+                failed: 1,
+                first,
+            },
+        );
+        let what = Awaited::ApprovalOfRows {
+            change: ChangeId(1),
+            node: node.clone(),
+            tally: tally.clone(),
+        };
+        let blocker = Blocker {
+            node: None,
+            since: TimeMs(0),
+            what,
+        };
+        for are_shown in [true, false] {
+            assert_eq!(
+                blockers(vec![blocker.clone()], are_shown)[0]
+                    .what
+                    .to_string()
+                    .contains("a secret"),
+                are_shown
+            );
+        }
+        let event = ChangeEvent {
+            index: Index(1),
+            time: TimeMs(0),
+            what: Happened::RowsVerified { node, tally },
+            reason: String::new(),
+        };
+        assert!(event.to_string().contains("a secret") && !event_without(&event).to_string().contains("a secret"));
+    }
 }

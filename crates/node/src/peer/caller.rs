@@ -58,7 +58,7 @@ struct Line {
     attempted: Moment,
     /// For how long the next connection may be silent.
     patience: Duration,
-    /// See [`environment::Network::certificate_number`], as of the last call.
+    /// See [`environment::Network::certificate_number`], as of the last attempt.
     certificate: u64,
 }
 
@@ -143,12 +143,9 @@ impl Caller {
         let (silent, wait) = {
             let mut line = self.line.lock();
             let open = line.connection.clone().filter(Connection::is_open);
-            // The peer ends a connection whose certificate it takes no more, and calls that are under way would be lost.
-            let certificate = self.peers.environment().network.certificate_number();
-            let is_outdated = std::mem::replace(&mut line.certificate, certificate) != certificate;
             line.patience = match &open {
                 None => PEER_SILENCE,
-                Some(_) if is_outdated => PEER_SILENCE,
+                Some(connection) if self.is_outdated(connection, &line) => PEER_SILENCE,
                 Some(connection) => match self.is_silent(connection) {
                     None => return Ok(connection.clone()),
                     Some(patience) => patience,
@@ -175,6 +172,14 @@ impl Caller {
         }
     }
 
+    /// Whether it is time to try for a connection with the certificate of now. The peer ends one whose certificate it takes no more,
+    /// and calls that are under way would be lost.
+    fn is_outdated(&self, connection: &Connection, line: &Line) -> bool {
+        let certificate = self.peers.environment().network.certificate_number();
+        connection.certificate != certificate
+            && (line.certificate != certificate || self.now() - line.attempted > PEER_SILENCE_MAX)
+    }
+
     /// For how long the next connection may be silent, if this one is for too long.
     fn is_silent(&self, connection: &Connection) -> Option<Duration> {
         let waiting = connection.waiting.lock();
@@ -196,19 +201,20 @@ impl Caller {
         }
         line.attempts += 1;
         line.attempted = now;
-        let caller = self.clone();
+        line.certificate = environment.network.certificate_number();
+        let (caller, certificate) = (self.clone(), line.certificate);
         environment.spawn("peer connect", async move {
             let connected = caller.peers.connect(caller.target, &caller.otherwise).await;
-            caller.attempted(connected);
+            caller.attempted(connected, certificate);
         });
     }
 
-    fn attempted(&self, connected: io::Result<Box<dyn Stream>>) {
+    fn attempted(&self, connected: io::Result<Box<dyn Stream>>, certificate: u64) {
         let mut line = self.line.lock();
         line.attempts -= 1;
         let outcome = match connected {
             Ok(stream) => {
-                let connection = Connection::start(&self.peers, stream, line.patience);
+                let connection = Connection::start(&self.peers, stream, line.patience, certificate);
                 line.connection = Some(connection.clone());
                 Ok(connection)
             }
@@ -230,6 +236,8 @@ struct Connection {
     waiting: Arc<Mutex<Option<Waiting>>>,
     /// For how long calls may go unanswered before another connection is tried.
     patience: Duration,
+    /// See [`Line::certificate`].
+    certificate: u64,
 }
 
 /// Calls that wait for their answers.
@@ -244,7 +252,7 @@ struct Waiting {
 }
 
 impl Connection {
-    fn start(peers: &Peers, stream: Box<dyn Stream>, patience: Duration) -> Connection {
+    fn start(peers: &Peers, stream: Box<dyn Stream>, patience: Duration, certificate: u64) -> Connection {
         let (read, mut write) = tokio::io::split(stream);
         let mut read = BufReader::with_capacity(PEER_INPUT_BYTES, read);
         let (frames, mut outgoing) = mpsc::channel::<Frame>(PEER_CALLS_MAX);
@@ -253,6 +261,7 @@ impl Connection {
             frames,
             waiting: waiting.clone(),
             patience,
+            certificate,
         };
         peers.environment().spawn("peer calls, out", async move {
             let mut out = BytesMut::new();

@@ -120,6 +120,9 @@ impl Network {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
+        let network = &self.peers.environment().network;
+        let certificate = network.certificate_number();
+        let is_outdated = move || network.certificate_number() != certificate;
         let stream = self
             .peers
             .connect(self.target, &self.address)
@@ -131,7 +134,7 @@ impl Network {
         let (sent, ranges) = mpsc::unbounded_channel();
         let clock = self.peers.environment().clock.clone();
         let requests = futures::stream::iter([first]).chain(input);
-        let mut sending = Box::pin(send_appends(requests, write, sent, clock).fuse());
+        let mut sending = Box::pin(send_appends(requests, write, sent, clock, is_outdated).fuse());
         let state = (read, ranges, false);
         let (environment, measures) = (self.peers.environment().clone(), self.measures.clone());
         let answers = futures::stream::unfold(state, move |(mut read, mut ranges, ended)| {
@@ -188,12 +191,14 @@ impl Network {
     }
 }
 
-/// Sends requests as they come, and says of each what it covers and when it went.
+/// Sends requests as they come, and says of each what it covers and when it went. Once other certificates count, it ends as a
+/// broken connection does: a member that is trusted no more gets no further entry.
 async fn send_appends(
     requests: impl futures::Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     mut write: WriteHalf<Box<dyn Stream>>,
     sent: mpsc::UnboundedSender<(Range, Moment)>,
     clock: Arc<dyn Clock>,
+    is_outdated: impl Fn() -> bool,
 ) {
     futures::pin_mut!(requests);
     let mut out = BytesMut::new();
@@ -205,7 +210,11 @@ async fn send_appends(
             body: codec::encode_append(request).into(),
         };
         frames::put(&frame, &mut out);
-        if sent.send(range).is_err() || write.write_all(&out).await.is_err() || write.flush().await.is_err() {
+        if sent.send(range).is_err()
+            || is_outdated()
+            || write.write_all(&out).await.is_err()
+            || write.flush().await.is_err()
+        {
             break;
         }
         out.clear();
