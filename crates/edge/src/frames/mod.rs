@@ -28,10 +28,10 @@ use crate::observe::RouteMeasures;
 use crate::router::Router;
 use crate::stop::Stop;
 use crate::successor;
+use pipe::Pipe;
 
 /// How often the credentials of a client are looked at that is joined with another cluster.
 const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_secs(1);
-use pipe::Pipe;
 
 /// The correlation id of what concerns the whole connection.
 const CONNECTION: u64 = 0;
