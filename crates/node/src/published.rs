@@ -58,6 +58,8 @@ pub struct Published {
     twins: Mutex<Twins>,
     /// Moves with the applied index.
     pub applied: Progress,
+    /// The applied index as of which this node has made all code ready that it needs, or found that it cannot.
+    pub prepared: Progress,
     /// Woken when the catalog changes or the applier parks or goes on; its index means nothing.
     pub changed: Progress,
     /// Closed, once, when the node stops.
@@ -145,6 +147,7 @@ impl Published {
     /// Ends all waits.
     pub fn close(&self) {
         self.applied.close();
+        self.prepared.close();
         self.changed.close();
         self.stop.close();
     }

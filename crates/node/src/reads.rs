@@ -21,6 +21,7 @@ use tracing::error;
 use crate::applier::Held;
 use crate::condition::Condition;
 use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
+use crate::published::Published;
 
 type Answer<T> = oneshot::Sender<Result<T, ReadError>>;
 
@@ -34,6 +35,7 @@ enum Job {
 }
 
 /// Which events.
+#[derive(Clone)]
 struct Wanted {
     stream: String,
     from: Offset,
@@ -47,6 +49,7 @@ struct Wanted {
 pub struct Readers {
     queues: Arc<Vec<mpsc::Sender<Job>>>,
     next: Arc<AtomicUsize>,
+    published: Arc<Published>,
 }
 
 impl Readers {
@@ -57,6 +60,7 @@ impl Readers {
         registry: &Registry,
         streams: &StreamReader,
         condition: &Condition,
+        published: &Arc<Published>,
     ) -> Readers {
         let queues = (0..READERS)
             .map(|_| {
@@ -75,6 +79,7 @@ impl Readers {
         Readers {
             queues: Arc::new(queues),
             next: Arc::default(),
+            published: published.clone(),
         }
     }
 
@@ -83,7 +88,7 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn read(&self, read: Read) -> Result<ReadAnswer, ReadError> {
-        self.ask(|answer| Job::Read(read, answer)).await
+        self.ask_with_code(|answer| Job::Read(read.clone(), answer)).await
     }
 
     /// Events of a stream; those of a later version than `version`, where one is given, are brought down into it.
@@ -103,7 +108,7 @@ impl Readers {
             bytes_max,
             version,
         };
-        self.ask(|answer| Job::Events(wanted, answer)).await
+        self.ask_with_code(|answer| Job::Events(wanted.clone(), answer)).await
     }
 
     /// Events of a stream as they lie in its files.
@@ -132,7 +137,7 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn changes(&self, wanted: WantedChanges) -> Result<ChangePage, ReadError> {
-        self.ask(|answer| Job::Changes(wanted, answer)).await
+        self.ask_with_code(|answer| Job::Changes(wanted.clone(), answer)).await
     }
 
     /// What clients have beside rows and events.
@@ -141,6 +146,17 @@ impl Readers {
     /// See [`ReadError`].
     pub async fn carried(&self, behind: Bytes) -> Result<Carried, ReadError> {
         self.ask(|answer| Job::Carried(behind, answer)).await
+    }
+
+    /// For a read that may run an application's code. A node that has just started, or taken a snapshot, still compiles that: the
+    /// read waits for it, as a command does.
+    async fn ask_with_code<T>(&self, job: impl Fn(Answer<T>) -> Job) -> Result<T, ReadError> {
+        match self.ask(&job).await {
+            Err(ReadError::Unavailable(_)) => {}
+            answer => return answer,
+        }
+        self.published.prepared.reach(self.published.applied.get()).await;
+        self.ask(&job).await
     }
 
     async fn ask<T>(&self, job: impl FnOnce(Answer<T>) -> Job) -> Result<T, ReadError> {

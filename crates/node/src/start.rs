@@ -343,6 +343,7 @@ fn start_handle(
         &config.registry,
         &applying.streams,
         applying.upkeep.condition(),
+        published,
     );
     let fresh = leader.clone();
     let freshness = Freshness::start(environment, move || {

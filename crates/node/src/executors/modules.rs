@@ -13,6 +13,7 @@ use machine::{
 use tracing::{info, warn};
 
 use super::Hands;
+use crate::published::Facts;
 
 /// How long a version that could not be prepared is left alone before the next attempt: it may have been this node's
 /// fault, and gone.
@@ -32,7 +33,7 @@ pub async fn run(hands: Hands) {
     let mut seen = Index::default();
     let mut found = Found::new();
     loop {
-        let catalog = hands.published.catalog();
+        let Facts { applied, catalog, .. } = hands.published.facts();
         for version in catalog.needed() {
             let key = key_of(&catalog, version);
             if is_due(&hands, version, found.get(&key)) {
@@ -40,6 +41,7 @@ pub async fn run(hands: Hands) {
                 note(&hands, version, key, readiness, &mut found);
             }
         }
+        hands.published.prepared.set(applied);
         forget(&hands, &mut found);
         report(&hands, &catalog, &found).await;
         if !hands.news(&mut seen).await {

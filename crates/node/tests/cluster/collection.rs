@@ -60,13 +60,13 @@ async fn upgraded(world: &World, members: &[&Member], version: u32, module: &[u8
 }
 
 /// What a program makes of a document.
-async fn transformed(member: &Member) -> Bytes {
+async fn transformed(member: &Member, consistency: Consistency) -> Bytes {
     let read = Read::Query {
         application: TRANSFORM.into(),
         query: TRANSFORM.into(),
         payload: [&8_u32.to_le_bytes()[..], b".sum + 1", br#"{"sum":2}"#].concat().into(),
     };
-    let answer = member.cluster.read(read, Consistency::Linearizable).await;
+    let answer = member.cluster.read(read, consistency).await;
     match answer.expect("the read is answered").value {
         ReadValue::Answer(bytes) => bytes,
         other => panic!("no answer: {other:?}"),
@@ -103,7 +103,7 @@ async fn the_module_of_a_version_that_was_let_go_is_deleted_everywhere() {
         assert!(member.cluster.catalog().modules.contains_key(&stays));
     }
     world.agree(&[&a, &b, &c]).await;
-    assert_eq!(transformed(&a).await, "3");
+    assert_eq!(transformed(&a, Consistency::Linearizable).await, "3");
 
     // A node that starts again has nothing to make it of, nor a program that has version 1 of the adder linked in, and asks for neither.
     let change = world.plan(&[&a, &b, &c], 2).await;
@@ -122,9 +122,10 @@ async fn the_module_of_a_version_that_was_let_go_is_deleted_everywhere() {
     b.node.shutdown().await;
     drop(b.cluster);
     let b = world.start("b", &[2], None).await;
+    let at_once = transformed(&b, Consistency::Stale).await;
+    assert_eq!(at_once, "3", "a read waits until the module that stays is compiled");
     assert_eq!(world.add(&[&a, &b, &c], 5).await, "10");
     world.agree(&[&a, &b, &c]).await;
-    assert_eq!(transformed(&b).await, "3");
 
     // Replay has each module from the log, at its time.
     for member in [a, b, c] {
