@@ -108,7 +108,10 @@ impl Readers {
             bytes_max,
             version,
         };
-        self.ask_with_code(|answer| Job::Events(wanted.clone(), answer)).await
+        match version {
+            Some(_) => self.ask_with_code(|answer| Job::Events(wanted.clone(), answer)).await,
+            None => self.ask(|answer| Job::Events(wanted, answer)).await,
+        }
     }
 
     /// Events of a stream as they lie in its files.

@@ -126,6 +126,7 @@ async fn the_module_of_a_version_that_was_let_go_is_deleted_everywhere() {
     assert_eq!(at_once, "3", "a read waits until the module that stays is compiled");
     assert_eq!(world.add(&[&a, &b, &c], 5).await, "10");
     world.agree(&[&a, &b, &c]).await;
+    assert_eq!(transformed(&b, Consistency::Linearizable).await, "3");
 
     // Replay has each module from the log, at its time.
     for member in [a, b, c] {
