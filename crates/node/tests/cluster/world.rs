@@ -211,7 +211,7 @@ impl World {
             upkeep: self.upkeep,
             retention: Default::default(),
         };
-        let damaged = AtomicU32::new(damaged);
+        let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());
         let backend = move |directory: &Path| {
             let fewer = |left: u32| left.checked_sub(1);
             if damaged
@@ -223,7 +223,7 @@ impl World {
                     detail: "a test".to_owned(),
                 });
             }
-            let backend = FjallBackend::open(directory, FjallOptions::default())?;
+            let backend = open_state(&*clock, directory)?;
             Ok(Arc::new(backend) as Arc<dyn store::state::Backend>)
         };
         let node = Node::start(config, self.environment.clone(), backend, listener).await?;
@@ -396,6 +396,17 @@ impl World {
         if agreed.await.is_err() {
             let seen: Vec<_> = members.iter().map(|member| member.cluster.status()).collect();
             panic!("they did not come to the same index: {seen:#?}");
+        }
+    }
+}
+
+/// Tasks of the node before may not have let go of the store yet, as a process that ends does. Fjall pauses at each attempt.
+fn open_state(clock: &dyn Clock, directory: &Path) -> Result<FjallBackend, store::state::Error> {
+    let deadline = clock.now() + PATIENCE;
+    loop {
+        match FjallBackend::open(directory, FjallOptions::default()) {
+            Err(store::state::Error::Store { detail, .. }) if detail.contains("Locked") && clock.now() < deadline => {}
+            opened => return opened,
         }
     }
 }
