@@ -1,3 +1,5 @@
+use std::error::Error;
+
 use environment::channel::oneshot;
 use environment::{Environment, Moment, timeout};
 use http_body_util::Full;
@@ -88,10 +90,9 @@ fn prepare(
         .map_err(|error| error.to_string())
 }
 
-/// Hyper's errors say little without what caused them.
+/// Hyper's errors say little without what caused them, and one of them may be the cause of another.
 fn describe(error: &hyper::Error) -> String {
-    match std::error::Error::source(error) {
-        Some(source) => format!("{error}: {source}"),
-        None => error.to_string(),
-    }
+    let first: &dyn Error = error;
+    let causes = std::iter::successors(Some(first), |&error| error.source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

@@ -7,5 +7,6 @@ mod http;
 mod leader;
 mod outcome;
 mod reads;
+mod refused;
 mod session;
 mod together;

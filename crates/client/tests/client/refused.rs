@@ -1,0 +1,45 @@
+//! A server that refuses after the connection is made, as one does that does not take a certificate under TLS 1.3.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use client::{Http, HttpRequest, Options};
+use environment::{BoxFuture, Environment, Listener, Network, Stream};
+use tokio::io::{AsyncRead, ReadBuf};
+
+const WHY: &str = "the server does not like this certificate";
+
+/// A network whose connections take what is written, and fail at the first read.
+struct Refusing;
+
+impl Network for Refusing {
+    fn bind<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async { Ok(Box::new(tokio::io::join(Refusing, tokio::io::sink())) as Box<dyn Stream>) })
+    }
+}
+
+impl AsyncRead for Refusing {
+    fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, WHY)))
+    }
+}
+
+/// With one thread, the request is in its queue when the connection first reads.
+#[tokio::test]
+async fn a_refusal_that_comes_while_the_request_waits_to_be_written_says_why() {
+    let environment = Environment {
+        network: Arc::new(Refusing),
+        ..environment::real::environment()
+    };
+    let options = Options::new(["node:1"]).deadline(Duration::from_secs(2));
+    let http = Http::new(environment, options).unwrap();
+    let error = http.send(&HttpRequest::get("/v1/status")).await.unwrap_err();
+    assert!(error.to_string().contains(WHY), "{error}");
+}
