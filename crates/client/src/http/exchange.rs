@@ -14,6 +14,8 @@ use crate::limits;
 pub(super) struct Failed {
     /// Whether the request may have been received.
     pub(super) sent: bool,
+    /// Whether the time ran out, so that the cause is not known.
+    pub(super) is_late: bool,
     pub(super) reason: String,
 }
 
@@ -27,7 +29,12 @@ pub(super) async fn exchange(
 ) -> Result<hyper::Response<Incoming>, Failed> {
     let failed = |sent: bool, reason: String| Failed {
         sent,
+        is_late: false,
         reason: format!("{address}: {reason}"),
+    };
+    let late = |sent: bool, reason: &str| Failed {
+        is_late: true,
+        ..failed(sent, reason.into())
     };
     let token = environment.network.token();
     let prepared = prepare(name, address, request, token.as_deref()).map_err(|reason| failed(false, reason))?;
@@ -36,7 +43,7 @@ pub(super) async fn exchange(
     let stream = match timeout(environment, left.min(limits::CONNECT), connect).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(failed(false, error.to_string())),
-        Err(_) => return Err(failed(false, "no connection in time".into())),
+        Err(_) => return Err(late(false, "no connection in time")),
     };
     let (mut sender, connection) = match http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await {
         Ok(made) => made,
@@ -57,7 +64,7 @@ pub(super) async fn exchange(
     match timeout(environment, until - environment.clock.now(), answered).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(true, describe(&error))),
-        Err(_) => Err(failed(true, "no answer in time".into())),
+        Err(_) => Err(late(true, "no answer in time")),
     }
 }
 

@@ -83,6 +83,8 @@ enum Attempt {
     Done(Answer),
     /// Not the last word: another is worth making.
     Again(Error),
+    /// The same, where its time ran out: it does not know the cause.
+    Late(String),
     Final(Error),
 }
 
@@ -292,27 +294,23 @@ impl Http {
     async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Answer, Error> {
         let clock = &self.environment.clock;
         let deadline = clock.now() + self.options.deadline;
-        let (mut repeats, mut earlier) = (0, None);
+        let (mut repeats, mut cause) = (0, None);
         loop {
             let error = match self.attempt(request, whole, deadline, repeats).await {
                 Attempt::Done(done) => return Ok(done),
                 Attempt::Final(error) => return Err(error),
+                Attempt::Again(Error::Unavailable(why)) => Error::Unavailable(cause.insert(why).clone()),
                 Attempt::Again(error) => error,
+                Attempt::Late(last) => Error::Unavailable(match &cause {
+                    Some(cause) => format!("{cause}; then {last}"),
+                    None => last,
+                }),
             };
             repeats += 1;
             let pause = limits::pause(repeats);
             if clock.now() + pause >= deadline {
-                return Err(match (error, earlier) {
-                    // An attempt that the deadline has cut short does not know the cause.
-                    (Error::Unavailable(last), Some(Error::Unavailable(earlier)))
-                        if clock.now() >= deadline && last != earlier =>
-                    {
-                        Error::Unavailable(format!("{earlier}; then {last}"))
-                    }
-                    (error, _) => error,
-                });
+                return Err(error);
             }
-            earlier = Some(error);
             self.environment.sleep(pause).await;
         }
     }
@@ -370,7 +368,7 @@ impl Http {
         match self.exchange(address, &HttpRequest::get("/healthz"), until).await {
             Ok(_) => Ok(()),
             // What was to be sent was not.
-            Err(Failed { reason, .. }) => Err(Failed { sent: false, reason }),
+            Err(failed) => Err(Failed { sent: false, ..failed }),
         }
     }
 
@@ -378,6 +376,7 @@ impl Http {
         self.addresses.lock().unreachable(address, self.environment.clock.now());
         match (failed.sent, request.repeat) {
             (true, Repeat::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
+            _ if failed.is_late => Attempt::Late(failed.reason),
             (true, Repeat::Freely) | (false, Repeat::Freely | Repeat::IfNotDone) => {
                 Attempt::Again(Error::Unavailable(failed.reason))
             }
@@ -390,8 +389,9 @@ impl Http {
         response: hyper::Response<Incoming>,
         until: Moment,
     ) -> Result<HttpResponse, Failed> {
-        let failed = |reason: &str| Failed {
+        let failed = |is_late: bool, reason: &str| Failed {
             sent: true,
+            is_late,
             reason: format!("{address}: {reason}"),
         };
         let (head, body) = response.into_parts();
@@ -404,8 +404,8 @@ impl Http {
                 headers: head.headers,
                 body: body.to_bytes(),
             }),
-            Ok(Err(error)) => Err(failed(&format!("in the middle of the answer: {error}"))),
-            Err(_) => Err(failed("the answer did not end in time")),
+            Ok(Err(error)) => Err(failed(false, &format!("in the middle of the answer: {error}"))),
+            Err(_) => Err(failed(true, "the answer did not end in time")),
         }
     }
 

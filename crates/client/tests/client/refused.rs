@@ -3,8 +3,8 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use client::{Http, HttpRequest, Options};
 use environment::{BoxFuture, Environment, Listener, Network, Stream};
@@ -12,8 +12,13 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 const WHY: &str = "the server does not like this certificate";
 
-/// A network whose connections take what is written, and fail at the first read.
-struct Refusing;
+/// A network whose first connection takes what is written, and fails at the first read. No other is ever made.
+#[derive(Default)]
+struct Refusing {
+    has_connected: AtomicBool,
+}
+
+struct Refusal;
 
 impl Network for Refusing {
     fn bind<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
@@ -21,11 +26,14 @@ impl Network for Refusing {
     }
 
     fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
-        Box::pin(async { Ok(Box::new(tokio::io::join(Refusing, tokio::io::sink())) as Box<dyn Stream>) })
+        if self.has_connected.swap(true, Ordering::Relaxed) {
+            return Box::pin(std::future::pending());
+        }
+        Box::pin(async { Ok(Box::new(tokio::io::join(Refusal, tokio::io::sink())) as Box<dyn Stream>) })
     }
 }
 
-impl AsyncRead for Refusing {
+impl AsyncRead for Refusal {
     fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, WHY)))
     }
@@ -33,12 +41,12 @@ impl AsyncRead for Refusing {
 
 /// With one thread, the request is in its queue when the connection first reads.
 #[tokio::test]
-async fn a_refusal_that_comes_while_the_request_waits_to_be_written_says_why() {
+async fn a_refusal_that_comes_while_the_request_waits_says_why_whatever_times_out_later() {
     let environment = Environment {
-        network: Arc::new(Refusing),
+        network: Arc::new(Refusing::default()),
         ..environment::real::environment()
     };
-    let options = Options::new(["node:1"]).deadline(Duration::from_secs(2));
+    let options = Options::new(["node:1"]).deadline(3 * client::limits::CONNECT);
     let http = Http::new(environment, options).unwrap();
     let error = http.send(&HttpRequest::get("/v1/status")).await.unwrap_err();
     assert!(error.to_string().contains(WHY), "{error}");
