@@ -2,6 +2,7 @@
 //!
 //! Whoever is turned away hears no more than that. Why, stands in the node's log and in the list of those who were refused.
 
+mod catch_up;
 mod refused;
 mod sasl;
 mod shares;
@@ -351,7 +352,16 @@ impl Doorkeeper {
     fn refuse(&self, guest: &Guest, wish: &Wish<'_>, counts: bool) -> Refusal {
         let now = TimeMs(self.environment.clock.wall_ms());
         self.refused.right(&guest.asker, wish, counts, now);
-        no_right(&guest.asker, wish)
+        match self
+            .cluster
+            .catalog()
+            .cluster
+            .access
+            .judge(guest.asker.caller.as_ref(), wish)
+        {
+            Verdict::Revoked => not_taken(),
+            Verdict::Denied | Verdict::Granted { .. } | Verdict::Owner => no_right(&guest.asker, wish),
+        }
     }
 
     /// A connection is closed before it has asked for anything.
@@ -493,6 +503,12 @@ fn is_for_clusters(authorization: &str) -> bool {
     scheme.eq_ignore_ascii_case(OWNERS) || TokenText::read(secret.trim()).is_some()
 }
 
+/// The token in a header `Authorization`.
+pub(crate) fn bearer(authorization: &str) -> Option<&str> {
+    let (scheme, token) = authorization.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case(BEARER).then_some(token)
+}
+
 /// Whether a token says for whom a connection is passed on.
 pub(crate) fn is_passed_on(token: &str) -> bool {
     token.starts_with(FOR)
@@ -511,14 +527,18 @@ fn by_jwt(jwts: &Jwts, text: &str) -> Result<(Caller, Option<TimeMs>), Cause> {
     Ok((caller, Some(TimeMs(holder.expires_ms))))
 }
 
-fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
+fn known_token<'a>(catalog: &'a Catalog, token: &TokenText) -> Option<&'a Token> {
     let hash = Digest(token.hash());
-    let id = TokenId::of(&hash);
-    let access = &catalog.cluster.access;
-    let Some(known) = access.tokens.get(&id).filter(|known| known.hash == hash) else {
+    let known = catalog.cluster.access.tokens.get(&TokenId::of(&hash));
+    known.filter(|known| known.hash == hash)
+}
+
+fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
+    let id = TokenId::of(&Digest(token.hash()));
+    let Some(known) = known_token(catalog, token) else {
         let own = catalog.cluster.id;
         return Err(match token.cluster == own.0 {
-            true => format!("token {id} was revoked, or is not known to this node yet"),
+            true => format!("token {id} was revoked, or never made"),
             false => format!(
                 "token {id} is of cluster {:016x}, and this is {}",
                 token.cluster,

@@ -160,7 +160,7 @@ impl Frames {
             Err(pipe::Error::Io(error)) => return Err(error.to_string()),
         };
         let refusal = match first {
-            Ok(FromClient::Hello(hello)) => match self.let_in(&hello, shown) {
+            Ok(FromClient::Hello(hello)) => match self.let_in(&hello, shown).await {
                 Ok((answer, guest)) => {
                     pipe.push(CONNECTION, &FromServer::HelloAnswer(answer));
                     pipe.flush().await.map_err(|error| error.to_string())?;
@@ -178,7 +178,7 @@ impl Frames {
     }
 
     /// A gateway leaves it to those behind it who may come in.
-    fn let_in(&self, hello: &Hello, shown: &Shown) -> Result<(HelloAnswer, Guest), Refusal> {
+    async fn let_in(&self, hello: &Hello, shown: &Shown) -> Result<(HelloAnswer, Guest), Refusal> {
         let token = hello.token.as_ref().map(|token| token.0.as_str());
         if self.is_gateway {
             let guest = self
@@ -187,8 +187,10 @@ impl Frames {
             shown.has_signed_in();
             return Ok((self.welcome(hello)?, guest));
         }
-        let guest = self.doorkeeper.greeted(shown, token)?;
-        self.doorkeeper.require(&guest, &Wish::to(Right::See))?;
+        self.doorkeeper.catch_up_for_token(token).await?;
+        let (guest, wish) = (self.doorkeeper.greeted(shown, token)?, Wish::to(Right::See));
+        self.doorkeeper.catch_up_for_right(&guest, &wish).await?;
+        self.doorkeeper.require(&guest, &wish)?;
         self.doorkeeper.seat(shown, &guest)?;
         Ok((self.welcome(hello)?, guest))
     }

@@ -22,7 +22,7 @@ pub(crate) const ASKER_HEADER: HeaderName = HeaderName::from_static("seachange-a
 /// Finds out who asks, and refuses what that one may not do.
 pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let asked = Asked::of(&request);
-    let guest = match enter(&api, &asked, &mut request) {
+    let guest = match enter(&api, &asked, &mut request).await {
         Ok(Some(guest)) => guest,
         Ok(None) => return next.run(request).await,
         // A connection too many is to end, and not to wait for the next request.
@@ -52,7 +52,7 @@ pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
 }
 
 /// Who asks for something that takes a share of this node; none where that was taken at another one, or nothing is.
-fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest>, Refusal> {
+async fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest>, Refusal> {
     let shown = request.extensions().get::<Shown>().cloned();
     let said = request.headers_mut().remove(ASKER_HEADER);
     let Some(shown) = shown else {
@@ -78,14 +78,21 @@ fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest
         }
         // A gateway leaves it to those behind it what a token says, and who may do what.
         None if api.is_gateway => doorkeeper.at_gateway(&shown, said.is_some())?,
-        None => match (said, authorization(request.headers())) {
-            (Some(said), shows) => doorkeeper.know_passed(&shown, said, shows)?,
-            (None, shows) => doorkeeper.know(&shown, shows)?,
-        },
+        None => {
+            let shows = authorization(request.headers());
+            doorkeeper.catch_up_for_token(shows.and_then(entrance::bearer)).await?;
+            match said {
+                Some(said) => doorkeeper.know_passed(&shown, said, shows)?,
+                None => doorkeeper.know(&shown, shows)?,
+            }
+        }
     };
     match asked.wish() {
         _ if api.is_gateway => {}
-        Some(wish) => doorkeeper.require(&guest, &wish)?,
+        Some(wish) => {
+            doorkeeper.catch_up_for_right(&guest, &wish).await?;
+            doorkeeper.require(&guest, &wish)?;
+        }
         None if asked.takes == Takes::Ownership => doorkeeper.require_owner(&guest)?,
         None => {}
     }

@@ -1,14 +1,15 @@
 //! What the node that was asked refuses by itself, where credentials are required.
 
 use client::wire::Code;
-use client::wire::frames::{FromClient, FromServer, Get};
+use client::wire::frames::{FromClient, FromServer, Get, Hello, Secret};
+use credentials::TokenText;
 use edge::limits::{REFUSALS_LOGGED_MAX, UNSIGNED_SHARE};
 use edge::{EdgeOptions, Limits};
-use machine::{ANONYMOUS, Holder, Level};
+use machine::{ANONYMOUS, Catalog, Digest, Holder, Level, ReadError, ScramKeys, TimeMs, Token, TokenId};
 use tokio::io::AsyncReadExt;
 
 use crate::fake::Fake;
-use crate::framer::Framer;
+use crate::framer::{Framer, hello};
 use crate::{Served, limits, serve_with};
 
 /// Whoever shows no credentials is a reader.
@@ -70,6 +71,82 @@ async fn a_node_that_catches_up_for_a_read_goes_by_the_rights_that_it_finds() {
         );
     }
     assert!(served.fake.state.lock().bodies.is_empty());
+}
+
+/// Bob has that token, and those roles.
+fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog {
+    let (hash, access) = (Digest(token.hash()), &mut catalog.cluster.access);
+    let known = Token {
+        principal: "bob".into(),
+        hash,
+        expires: None,
+        made: TimeMs(0),
+        scram: ScramKeys {
+            stored: hash,
+            server: hash,
+        },
+    };
+    access.tokens.insert(TokenId::of(&hash), known);
+    let roles = roles.iter().map(ToString::to_string);
+    access.given.insert(Holder::from("bob"), roles.collect());
+    catalog
+}
+
+/// Why whoever shows that token gets no row by HTTP, or no answer to its greeting.
+async fn refusal(served: &Served, token: &TokenText, is_framed: bool) -> Option<Code> {
+    if is_framed {
+        let token = Some(Secret(token.reveal()));
+        return match Framer::greet(&served.browser, Hello { token, ..hello() }).await.1 {
+            FromServer::Error(error) => Some(error.code),
+            _ => None,
+        };
+    }
+    let (row, bearer) = (
+        "/v1/apps/ledger/tables/accounts/rows/ada",
+        format!("Bearer {}", token.reveal()),
+    );
+    let answer = served
+        .browser
+        .call("GET", row, &[("authorization", &bearer)], b"")
+        .await;
+    (answer.status != 200).then(|| serde_json::from_value(answer.json()["code"].clone()).unwrap())
+}
+
+#[tokio::test]
+async fn a_node_that_lags_catches_up_before_it_refuses_a_token_or_a_right() {
+    let token = TokenText::make(1, &*environment::real::environment().chance);
+    for (is_framed, knows_the_token) in [(false, false), (false, true), (true, false), (true, true)] {
+        let served = readable(8).await;
+        let last_word = match knows_the_token {
+            true => Code::PermissionDenied,
+            false => Code::Unauthenticated,
+        };
+        if knows_the_token {
+            served
+                .fake
+                .change_with(|state| state.catalog = with_bob(state.catalog.clone(), &token, &[]));
+        }
+        assert_eq!(refusal(&served, &token, is_framed).await, Some(last_word));
+        served.fake.change_with(|state| {
+            state.caught_up = Some(with_bob(state.catalog.clone(), &token, &["reader"]));
+            state
+                .confirmations
+                .push_back(Err(ReadError::Unconfirmed("no leader".into())));
+        });
+        assert_eq!(refusal(&served, &token, is_framed).await, Some(Code::Unavailable));
+        assert_eq!(refusal(&served, &token, is_framed).await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_token_that_is_revoked_while_its_read_waits_is_no_lack_of_a_right() {
+    let token = TokenText::make(1, &*environment::real::environment().chance);
+    let served = readable(8).await;
+    served.fake.change_with(|state| {
+        state.caught_up = Some(state.catalog.clone());
+        state.catalog = with_bob(state.catalog.clone(), &token, &["reader"]);
+    });
+    assert_eq!(refusal(&served, &token, false).await, Some(Code::Unauthenticated));
 }
 
 #[tokio::test]

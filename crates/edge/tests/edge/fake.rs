@@ -43,7 +43,7 @@ pub struct State {
     /// What the leader has committed beyond what this node knows of.
     pub beyond: u64,
     pub catalog: Catalog,
-    /// The catalog once this node has caught up for the next read.
+    /// The catalog once this node has caught up.
     pub caught_up: Option<Catalog>,
     /// Answers for the next submits, before the usual ones.
     pub submits: VecDeque<Result<Reply, SubmitError>>,
@@ -532,7 +532,11 @@ impl Reads for Fake {
         Box::pin(async move {
             let mut state = self.state.lock();
             let applied = state.applied;
-            state.confirmations.pop_front().unwrap_or(Ok(applied))
+            let shown = state.confirmations.pop_front().unwrap_or(Ok(applied))?;
+            if let Some(catalog) = state.caught_up.take() {
+                state.catalog = catalog;
+            }
+            Ok(shown)
         })
     }
 }

@@ -68,9 +68,10 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
     cluster.kill(0).unwrap();
     bob.ok(&["send", "ledger", "open", &ADA.replace("ada", "bob")]);
     cluster.restart(0).await.unwrap();
-    let followed = bob
+    let mut followed = bob
         .line
         .follow(&[&["watch", "ledger", "accounts"][..], &bob.flags()].concat());
+    followed.until("Ada");
     admin.ok(&["token", "revoke", id]);
     bob.fails(&["scan", "ledger", "accounts"], "unauthenticated");
     let ended = followed.ended();
@@ -146,7 +147,7 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
 
     let other = Certificates::new();
     let eve = Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
-    eve.fails(&["status", "--timeout", "3"], "it does not trust the authority");
+    eve.fails(&["status", "--timeout", "6"], "it does not trust the authority");
     let https = format!("https://{}", cluster.addresses()[0]);
     assert!(plain.fails(2, &["status", "--at", &https]).contains("--ca"));
     line.ok(&["status", "--at", &https]);
@@ -179,7 +180,12 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
             ("--certificate", &certificates.path("ada.crt")),
         ],
     );
-    ada.fails(&["status", "--timeout", "3"], "it does not trust the authority");
+    // The others may not have come so far yet.
+    let at = cluster.nodes()[0].http();
+    ada.fails(
+        &["status", "--timeout", "6", "--at", at],
+        "it does not trust the authority",
+    );
     let audit = new.ok(&["audit"]);
     for told in ["refuse plaintext", " trust ", " distrust "] {
         assert!(audit.contains(told), "{told}: {audit}");
