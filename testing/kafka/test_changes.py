@@ -70,7 +70,7 @@ class Changes(unittest.TestCase):
     def flows(self, after: str) -> None:
         """Waits until every client has read what is written from now on, and tells the longest time without delivery."""
         for one, wanted in [(one, one.sent + 30) for one in self.traffic]:
-            until(f"{one.client} after {after}", lambda: len(one.read) > wanted)
+            until(f"{one.client} after {after}", lambda: len(set(one.read)) > wanted)
         gaps = {one.client: round(max(b - a for a, b in itertools.pairwise(one.times)), 2) for one in self.traffic}
         print(f"{after}: seconds without delivery {gaps}")
         for one in self.traffic:
