@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use client::{Http, HttpRequest, Options};
 use environment::{BoxFuture, Environment, Listener, Network, Stream};
@@ -46,7 +47,7 @@ async fn a_refusal_that_comes_while_the_request_waits_says_why_whatever_times_ou
         network: Arc::new(Refusing::default()),
         ..environment::real::environment()
     };
-    let options = Options::new(["node:1"]).deadline(3 * client::limits::CONNECT);
+    let options = Options::new(["node:1"]).deadline(Duration::from_secs(3));
     let http = Http::new(environment, options).unwrap();
     let error = http.send(&HttpRequest::get("/v1/status")).await.unwrap_err();
     assert!(error.to_string().contains(WHY), "{error}");
