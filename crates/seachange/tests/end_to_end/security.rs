@@ -180,12 +180,11 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
             ("--certificate", &certificates.path("ada.crt")),
         ],
     );
-    // The others may not have come so far yet.
-    let at = cluster.nodes()[0].http();
-    ada.fails(
-        &["status", "--timeout", "6", "--at", at],
-        "it does not trust the authority",
-    );
+    // A node has applied the change once it has answered a linearizable read.
+    for node in cluster.nodes() {
+        new.ok(&["scan", "ledger", "accounts", "--at", node.http()]);
+    }
+    ada.fails(&["status", "--timeout", "6"], "it does not trust the authority");
     let audit = new.ok(&["audit"]);
     for told in ["refuse plaintext", " trust ", " distrust "] {
         assert!(audit.contains(told), "{told}: {audit}");
