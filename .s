@@ -1,3 +1,0 @@
-wait 1
-show verdict
-show levels
