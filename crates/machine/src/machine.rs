@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The highest level that this binary knows.
-pub const LEVEL_MAX: Level = Level(2);
+pub const LEVEL_MAX: Level = Level(3);
 /// Holds the machine's own rows.
 pub const SYSTEM_TABLE: TableId = TableId(0);
 /// Holds the pieces of modules.
