@@ -22,6 +22,8 @@ use crate::world::{Birth, Dice, Farewell, Host, JournalBackend, Life, LifeId, No
 pub const HTTP_PORT: u16 = 7070;
 /// Where every node serves its peers.
 pub const PEER_PORT: u16 = 7071;
+/// The port for Kafka clients, if the script has the Kafka workload.
+pub const KAFKA_PORT: u16 = 9092;
 
 /// Tells a node's machine: from 1, as in its address.
 pub type Number = u8;
@@ -110,6 +112,8 @@ pub struct Fleet {
     network: SimNetwork,
     dice: Dice,
     sizes: Sizes,
+    /// Whether nodes open a Kafka port when they start.
+    pub serves_kafka: bool,
     /// By number, from 1.
     pub machines: Vec<Machine>,
 }
@@ -136,6 +140,7 @@ impl Fleet {
             network: network.clone(),
             dice: dice.clone(),
             sizes,
+            serves_kafka: false,
             machines: machines.collect::<anyhow::Result<_>>()?,
         })
     }
@@ -163,10 +168,12 @@ impl Fleet {
 
     /// Starts a node's process, if none runs.
     pub fn start(&mut self, number: Number) {
+        let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network) = (self.world.clone(), self.network.clone());
         let Some(machine) = self.machine_mut(number).filter(|machine| machine.life.is_none()) else {
             return;
         };
+        machine.config.kafka = kafka.and_then(|address| address.parse().ok());
         machine.dark = false;
         network.set_dark(Host(number), false);
         machine.lives += 1;
@@ -399,7 +406,7 @@ async fn process(
         began: Arc::new(began),
     };
     let binary = Binary {
-        native: vec![NativeApplication::poison()],
+        native: vec![NativeApplication::poison(), crate::workloads::application()],
         level_max,
     };
     let started = select_biased! {

@@ -16,4 +16,5 @@ pub mod reader;
 pub mod run;
 pub mod script;
 pub mod shrink;
+pub mod workloads;
 pub mod world;

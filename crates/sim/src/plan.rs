@@ -89,6 +89,7 @@ impl Plan {
             level,
             clients: dice.between(1, 5),
             rest_ms: [20, 100, 400][dice.index(3)],
+            workloads: crate::workloads::draw(seed, beside > 0),
             sizes,
             statements: acts.into_iter().map(|(at, act)| Statement::At(at, act)).collect(),
         }

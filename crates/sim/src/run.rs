@@ -7,6 +7,7 @@ mod members;
 mod replayed;
 mod rest;
 mod shows;
+mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -24,6 +25,7 @@ use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, complaints};
 use crate::reader::{self, Consumed};
 use crate::script::{Act, Script, Statement};
+use crate::workloads::{Workload, Workloads};
 use crate::world::{Dice, Host, Life, Nanos, SECOND, SimNetwork, Step, Trace, World};
 
 /// The operator's machine; the clients' follow.
@@ -74,6 +76,7 @@ struct Run {
     outside: Life,
     shared: Arc<Shared>,
     clients: Vec<Life>,
+    workloads: Workloads,
     /// What the consumer has read.
     consumed: Arc<Mutex<Consumed>>,
     /// What somebody has copied of a table, if anybody does.
@@ -163,6 +166,7 @@ impl Run {
             outside,
             shared,
             clients: Vec::new(),
+            workloads: Workloads::default(),
             consumed: Arc::default(),
             copied: None,
             addresses,
@@ -209,6 +213,7 @@ impl Run {
     }
 
     fn set_up(&mut self, script: &Script) -> Result<(), Finding> {
+        self.fleet.serves_kafka = script.workloads.contains(&Workload::Kafka);
         for number in 1..=script.nodes + script.beside {
             self.fleet.start(number);
             // The first of each cluster founds it; the others ask that one.
@@ -230,6 +235,7 @@ impl Run {
             Some(Err(error)) => return Err(("set-up", format!("{error:#}"))),
             None => return Err(("set-up", "the cluster did not come about in time".to_owned())),
         }
+        self.start_workloads(script)?;
         for number in 0..script.clients {
             let host = Host(OPERATOR.0 + 1 + u8::try_from(number).unwrap_or(u8::MAX) % 100);
             let dice = Dice::new(script.seed, "clients").split(number);
@@ -339,6 +345,7 @@ impl Run {
             self.watches.entry(machine.founder).or_default().look(machine)?;
         }
         self.check_complaints()?;
+        self.workloads.check()?;
         self.check_progress()
     }
 

@@ -23,6 +23,7 @@ pub use act::{Act, Area, Port, Who};
 pub use read::Error;
 
 use crate::fleet::{Number, Sizes};
+use crate::workloads::Workload;
 use crate::world::Nanos;
 
 /// A whole script.
@@ -42,6 +43,8 @@ pub struct Script {
     pub clients: u64,
     /// Milliseconds that a client rests between two requests, at most.
     pub rest_ms: u64,
+    /// The workloads that run in addition to the clients.
+    pub workloads: Vec<Workload>,
     /// Sizes of the nodes.
     pub sizes: Sizes,
     /// What happens, in order.
@@ -88,6 +91,8 @@ pub enum Condition {
     Following,
     /// So many commands more were acknowledged.
     Acknowledged(u64),
+    /// Every workload has completed this many operations since the run began.
+    Workloads(u64),
 }
 
 /// What can be shown.
@@ -129,6 +134,7 @@ impl Default for Script {
             level: None,
             clients: 3,
             rest_ms: 200,
+            workloads: Vec::new(),
             sizes: Sizes::default(),
             statements: Vec::new(),
         }

@@ -97,6 +97,7 @@ impl Run {
     /// From what a node holds that does not run.
     fn recover(&self, number: Number) -> Option<()> {
         self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
+        self.workloads.abandon();
         self.operate(go_on(self.sites(&[number]), true))
     }
 

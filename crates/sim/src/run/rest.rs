@@ -48,6 +48,7 @@ impl Run {
         if !ended {
             return Err(("liveness", "a client still waits for its answer".to_owned()));
         }
+        self.finish_workloads()?;
         if !self.until(REST_MAX, Run::agrees)? {
             return Err(("liveness", format!("the nodes do not agree: {}", self.standing())));
         }

@@ -37,6 +37,7 @@ impl Run {
             Condition::ServedBeside(beside) => {
                 self.serving() == Some(if *beside { self.beside() } else { None }.unwrap_or(FIRST))
             }
+            Condition::Workloads(count) => self.workloads.have_completed(*count),
             Condition::Following => self.follows(),
             Condition::Acknowledged(count) => self.shared.history.lock().acknowledged >= *count,
         }

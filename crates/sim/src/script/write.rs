@@ -25,6 +25,7 @@ impl fmt::Display for Condition {
             Condition::Agreement => out.write_str("agreement"),
             Condition::ServedBeside(false) => out.write_str("served here"),
             Condition::ServedBeside(true) => out.write_str("served beside"),
+            Condition::Workloads(count) => write!(out, "workloads {count}"),
             Condition::Following => out.write_str("following"),
             Condition::Acknowledged(count) => write!(out, "acknowledged {count}"),
         }
@@ -79,6 +80,9 @@ impl fmt::Display for Script {
             writeln!(out, "level {level}")?;
         }
         writeln!(out, "clients {}\nrest-ms {}", self.clients, self.rest_ms)?;
+        for workload in &self.workloads {
+            writeln!(out, "workload {workload}")?;
+        }
         let sizes = &self.sizes;
         writeln!(out, "log-segment-bytes {}", sizes.log_segment_bytes)?;
         writeln!(out, "snapshot-log-bytes {}", sizes.snapshot_log_bytes)?;
