@@ -1,13 +1,12 @@
 //! The Raft crate's network over our peer protocol.
 
 use std::future::Future;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use environment::channel::mpsc;
-use environment::{Clock, Moment, Stream, timeout};
+use environment::{Clock, Moment, Stream};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -18,28 +17,24 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::impls::BasicNode;
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use store::snapshot::Header;
 use tokio::io::{AsyncWriteExt, BufReader, WriteHalf};
 
 use super::codec;
-use super::types::{LogId, Types};
+use super::responses::{Appended, InFlight, Responses};
+use super::types::Types;
 use crate::calls::Offer;
-use crate::limits::{
-    CALL_PATIENCE, PEER_APPEND_TIMEOUT, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL,
-};
+use crate::limits::{CALL_PATIENCE, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
 use crate::measures::PeerMeasures;
 use crate::peer::Peers;
 use crate::peer::caller::{self, Caller, Callers};
 use crate::peer::frames::{self, Frame, Kind};
 
 type Rpc<T> = Result<T, RPCError<Types>>;
-type Appended = Rpc<StreamAppendResult<Types>>;
-/// What a request covers: the entry before its first, and its last.
-type Range = (Option<LogId>, Option<LogId>);
 
 /// Makes the connections to other members. What is small goes over one that is always there: an election does not wait for
 /// connections.
@@ -110,7 +105,7 @@ impl Network {
         self.peers.environment().clock.now()
     }
 
-    /// Sends requests as they come and gives the answers as they come, in the same order.
+    /// Sends requests without waiting for earlier responses, and returns the outcomes in request order.
     async fn pipeline<'s, S>(&'s self, mut input: S) -> Rpc<BoxStream<'s, Appended>>
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -131,36 +126,13 @@ impl Network {
             .map_err(|error| Unreachable::new(&error))?;
         let (read, write) = tokio::io::split(stream);
         let read = BufReader::with_capacity(PEER_INPUT_BYTES, read);
-        let (sent, ranges) = mpsc::unbounded_channel();
+        let (sent, in_flight) = mpsc::unbounded_channel();
         let clock = self.peers.environment().clock.clone();
         let requests = futures::stream::iter([first]).chain(input);
         let mut sending = Box::pin(send_appends(requests, write, sent, clock, is_outdated).fuse());
-        let state = (read, ranges, false);
-        let (environment, measures) = (self.peers.environment().clone(), self.measures.clone());
-        let answers = futures::stream::unfold(state, move |(mut read, mut ranges, ended)| {
-            let (environment, measures) = (environment.clone(), measures.clone());
-            async move {
-                if ended {
-                    return None;
-                }
-                let (range, sent_at) = ranges.recv().await?;
-                let answer = timeout(&environment, PEER_APPEND_TIMEOUT, frames::read(&mut read)).await;
-                let answer = match answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-                    Ok(Some(frame)) if frame.kind == Kind::Answer => {
-                        codec::decode_append_answer(&frame.body).map_err(|error| garbled(&error))
-                    }
-                    Ok(Some(frame)) => Err(NetworkError::from_string(String::from_utf8_lossy(&frame.body)).into()),
-                    Ok(None) => Err(NetworkError::from_string("the peer closed the append stream").into()),
-                    Err(error) => Err(NetworkError::new(&error).into()),
-                };
-                match &answer {
-                    Ok(_) => measures.appended(sent_at, environment.clock.now()),
-                    Err(error) => measures.failed(environment.clock.now(), error),
-                }
-                let answer = answer.and_then(|answer| in_range(answer, range));
-                let ended = !matches!(answer, Ok(Ok(_)));
-                Some((answer, (read, ranges, ended)))
-            }
+        let responses = Responses::new(read, in_flight, self.peers.environment().clone(), self.measures.clone());
+        let answers = futures::stream::unfold(responses, |mut responses| async move {
+            Some((responses.next().await?, responses))
         });
         let mut answers = Box::pin(answers);
         // Sent by whoever takes the answers, and not by a task of its own: once they fail, the Raft crate may purge what a
@@ -196,21 +168,21 @@ impl Network {
 async fn send_appends(
     requests: impl futures::Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     mut write: WriteHalf<Box<dyn Stream>>,
-    sent: mpsc::UnboundedSender<(Range, Moment)>,
+    sent: mpsc::UnboundedSender<InFlight>,
     clock: Arc<dyn Clock>,
     is_outdated: impl Fn() -> bool,
 ) {
     futures::pin_mut!(requests);
     let mut out = BytesMut::new();
     while let Some(request) = requests.next().await {
-        let range = (range_of(&request), clock.now());
+        let in_flight = InFlight::new(&request, clock.now());
         let frame = Frame {
             kind: Kind::AppendStream,
             id: 0,
             body: codec::encode_append(request).into(),
         };
         frames::put(&frame, &mut out);
-        if sent.send(range).is_err()
+        if sent.send(in_flight).is_err()
             || is_outdated()
             || write.write_all(&out).await.is_err()
             || write.flush().await.is_err()
@@ -221,19 +193,6 @@ async fn send_appends(
     }
     // Tells the other side that nothing more comes.
     write.shutdown().await.ok();
-}
-
-fn range_of(request: &AppendEntriesRequest<Types>) -> Range {
-    let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-    (request.prev_log_id, last)
-}
-
-/// An answer as the Raft crate wants it. A conflict with nothing before is no answer that a sound peer gives.
-fn in_range(answer: AppendEntriesResponse<Types>, range: Range) -> Appended {
-    if answer.is_conflict() && range.0.is_none() {
-        return Err(NetworkError::from_string("the peer reports a conflict with nothing").into());
-    }
-    Ok(answer.into_stream_result(range.0, range.1))
 }
 
 fn garbled(error: &CodecError) -> RPCError<Types> {

@@ -1,0 +1,215 @@
+//! Reads a follower's responses to pipelined appends and decides when openraft may see them.
+//!
+//! openraft credits one acknowledgement to every in-flight request whose last entry it covers, and treats the send time of
+//! the newest as proof that the follower still accepted this leader then. A request without entries has the same last entry
+//! as its predecessor, so a late response to the predecessor could confirm a read that began after the follower had moved
+//! on. An acknowledgement is therefore withheld until every request that it covers has its own response (docs/adr/0023).
+
+use std::io;
+use std::sync::Arc;
+
+use environment::channel::mpsc;
+use environment::{Environment, Moment, timeout};
+use openraft::errors::{NetworkError, RPCError};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use tokio::io::AsyncRead;
+
+use super::codec;
+use super::types::{LogId, Types};
+use crate::limits::PEER_APPEND_TIMEOUT;
+use crate::measures::PeerMeasures;
+use crate::peer::frames::{self, Kind};
+
+/// The outcome of an append, as openraft expects it.
+pub(super) type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+
+/// A request that was taken from openraft and has no response yet.
+pub(super) struct InFlight {
+    /// The entry before the request's first.
+    previous: Option<LogId>,
+    /// Equal to `previous` if the request has no entries.
+    last: Option<LogId>,
+    sent_at: Moment,
+}
+
+impl InFlight {
+    pub(super) fn new(request: &AppendEntriesRequest<Types>, sent_at: Moment) -> InFlight {
+        InFlight {
+            previous: request.prev_log_id,
+            last: request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id),
+            sent_at,
+        }
+    }
+
+    /// Mirrors the test in openraft's `InflightAppendQueue::drain_acked`.
+    fn is_credited_by(&self, matched: Option<LogId>) -> bool {
+        matched >= self.last || matched > self.previous
+    }
+}
+
+/// The response side of one append stream.
+pub(super) struct Responses<R> {
+    read: R,
+    /// Invariant: a request is queued here in the same poll that takes it from openraft.
+    in_flight: mpsc::UnboundedReceiver<InFlight>,
+    /// The oldest request in flight, if it was already taken from the queue.
+    oldest: Option<InFlight>,
+    ended: bool,
+    environment: Environment,
+    measures: Arc<PeerMeasures>,
+}
+
+impl<R: AsyncRead + Unpin> Responses<R> {
+    pub(super) fn new(
+        read: R,
+        in_flight: mpsc::UnboundedReceiver<InFlight>,
+        environment: Environment,
+        measures: Arc<PeerMeasures>,
+    ) -> Responses<R> {
+        Responses {
+            read,
+            in_flight,
+            oldest: None,
+            ended: false,
+            environment,
+            measures,
+        }
+    }
+
+    /// Returns the next outcome, which may stand for several requests. The stream ends after a rejection or an error.
+    pub(super) async fn next(&mut self) -> Option<Appended> {
+        while !self.ended {
+            let request = match self.oldest.take() {
+                Some(request) => request,
+                None => self.in_flight.recv().await?,
+            };
+            let outcome = self.response_to(&request).await;
+            let Ok(Ok(matched)) = outcome else {
+                self.ended = true;
+                return Some(outcome);
+            };
+            self.oldest = self.in_flight.try_recv().ok();
+            if !self.oldest.as_ref().is_some_and(|next| next.is_credited_by(matched)) {
+                return Some(outcome);
+            }
+        }
+        None
+    }
+
+    async fn response_to(&mut self, request: &InFlight) -> Appended {
+        let response = self.read_response().await;
+        let now = self.environment.clock.now();
+        match &response {
+            Ok(_) => self.measures.appended(request.sent_at, now),
+            Err(error) => self.measures.failed(now, error),
+        }
+        to_outcome(response?, request.previous, request.last)
+    }
+
+    async fn read_response(&mut self) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let frame = timeout(&self.environment, PEER_APPEND_TIMEOUT, frames::read(&mut self.read)).await;
+        let error = match frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(Some(frame)) if frame.kind == Kind::Answer => match codec::decode_append_answer(&frame.body) {
+                Ok(response) => return Ok(response),
+                Err(error) => NetworkError::new(&error),
+            },
+            Ok(Some(frame)) => NetworkError::from_string(String::from_utf8_lossy(&frame.body)),
+            Ok(None) => NetworkError::from_string("the peer closed the append stream"),
+            Err(error) => NetworkError::new(&error),
+        };
+        Err(error.into())
+    }
+}
+
+/// Rejects responses that no correct follower sends; openraft would panic on them or count entries that were never sent.
+fn to_outcome(response: AppendEntriesResponse<Types>, previous: Option<LogId>, last: Option<LogId>) -> Appended {
+    let problem = match &response {
+        AppendEntriesResponse::Conflict if previous.is_none() => "the peer reported a conflict before the first entry",
+        AppendEntriesResponse::PartialSuccess(matched) if *matched > last => {
+            "the peer acknowledged entries that were not sent"
+        }
+        _ => return Ok(response.into_stream_result(previous, last)),
+    };
+    Err(NetworkError::from_string(problem).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use environment::real;
+    use futures::FutureExt;
+    use machine::{Index, NodeId, Term};
+    use tokio::io::DuplexStream;
+
+    use super::*;
+    use crate::measures::Measures;
+    use crate::peer::frames::Frame;
+    use crate::raft::types::to_log_id;
+
+    fn id(index: u64) -> Option<LogId> {
+        to_log_id(Index(index), Term(1))
+    }
+
+    /// Returns a stream with these requests in flight, and the follower's end of its connection.
+    fn stream(requests: &[(u64, u64)]) -> (Responses<DuplexStream>, DuplexStream) {
+        let environment = real::environment();
+        let sent_at = environment.clock.now();
+        let (sent, in_flight) = mpsc::unbounded_channel();
+        for (previous, last) in requests {
+            let (previous, last) = (id(*previous), id(*last));
+            assert!(
+                sent.send(InFlight {
+                    previous,
+                    last,
+                    sent_at
+                })
+                .is_ok()
+            );
+        }
+        let measures = Measures::new(NodeId(1), environment.clock.clone());
+        let (leader, follower) = tokio::io::duplex(4096);
+        let peer = measures.peers.of(NodeId(2), sent_at);
+        (Responses::new(leader, in_flight, environment, peer), follower)
+    }
+
+    async fn acknowledge(follower: &mut DuplexStream, index: u64) {
+        let frame = Frame {
+            kind: Kind::Answer,
+            id: 0,
+            body: codec::encode_append_answer(&AppendEntriesResponse::PartialSuccess(id(index))).into(),
+        };
+        frames::write(follower, &frame).await.expect("the pipe is open");
+    }
+
+    #[tokio::test]
+    async fn acknowledgement_waits_for_covered_requests() {
+        let (mut responses, mut follower) = stream(&[(4, 5), (5, 5)]);
+        acknowledge(&mut follower, 5).await;
+        let mut next = std::pin::pin!(responses.next());
+        assert!((&mut next).now_or_never().is_none());
+        acknowledge(&mut follower, 5).await;
+        assert!(matches!(next.await, Some(Ok(Ok(matched))) if matched == id(5)));
+    }
+
+    #[tokio::test]
+    async fn withheld_acknowledgement_is_dropped_on_disconnect() {
+        let (mut responses, mut follower) = stream(&[(4, 5), (5, 5)]);
+        acknowledge(&mut follower, 5).await;
+        drop(follower);
+        assert!(matches!(responses.next().await, Some(Err(_))));
+        assert!(responses.next().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn later_entries_do_not_delay_acknowledgement() {
+        let (mut responses, mut follower) = stream(&[(4, 5), (5, 6)]);
+        acknowledge(&mut follower, 5).await;
+        assert!(matches!(responses.next().await, Some(Ok(Ok(matched))) if matched == id(5)));
+    }
+
+    #[tokio::test]
+    async fn acknowledgement_of_unsent_entries_is_rejected() {
+        let (mut responses, mut follower) = stream(&[(4, 5)]);
+        acknowledge(&mut follower, 6).await;
+        assert!(matches!(responses.next().await, Some(Err(_))));
+    }
+}
