@@ -30,6 +30,8 @@ pub const PEER_RENEWAL: Duration = Duration::from_millis(20);
 pub const PEER_CONNECT_AGAIN: Duration = Duration::from_millis(200);
 /// How long a follower may take to make entries durable before the connection to it is made anew.
 pub const PEER_APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time that a vote waits for earlier log writes. After it the node stops.
+pub const LOG_STALL_MAX: Duration = Duration::from_secs(30);
 /// How long a call to a peer other than of Raft may take.
 pub const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -5,14 +5,15 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use environment::timeout;
 use machine::{Index, NodeId, Term};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use store::log::{Log, Vote as StoredVote};
+use store::log::{Flushed, Log, Vote as StoredVote};
 
 use super::codec;
 use super::types::{Entry, LogId, Types, Vote, from_log_id, to_index, to_log_id};
-use crate::limits::APPEND_BYTES_MAX;
+use crate::limits::{APPEND_BYTES_MAX, LOG_STALL_MAX};
 use crate::measures::Measures;
 use crate::progress::Progress;
 use crate::retained::Retained;
@@ -47,6 +48,31 @@ impl LogStore {
         let records = self.log.read(from, to, bytes_max).map_err(io::Error::other)?;
         decoded(records)
     }
+
+    /// Waits until every write submitted so far is durable, and fails if any of them failed.
+    ///
+    /// The Raft core is blocked meanwhile. A log that stays stalled therefore stops the node, which would otherwise keep
+    /// showing its old role without being able to act on it.
+    async fn write_barrier(&self) -> io::Result<()> {
+        let environment = environment::with_current(Clone::clone);
+        let barrier = completion(|done| self.log.append(Vec::new(), done));
+        let result = timeout(&environment, LOG_STALL_MAX, barrier).await.unwrap_or_else(|_| {
+            let seconds = LOG_STALL_MAX.as_secs();
+            let message = format!("a write to the log did not finish within {seconds} s. Check the data disk");
+            Err(io::Error::new(io::ErrorKind::TimedOut, message))
+        });
+        result.inspect_err(|_| self.flushed.close())
+    }
+}
+
+/// Submits an operation to the log's writer and waits for its result.
+async fn completion(submit: impl FnOnce(Flushed)) -> io::Result<()> {
+    let (done, result) = environment::channel::oneshot::channel();
+    // The receiver is gone if the node is stopping.
+    submit(Box::new(move |result| drop(done.send(result))));
+    result
+        .await
+        .unwrap_or_else(|_| Err(io::Error::other("the log has stopped")))
 }
 
 fn decoded(records: Vec<store::log::Record>) -> io::Result<Vec<Entry>> {
@@ -69,7 +95,8 @@ impl RaftLogReader<Types> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => self.log.last().map_or(0, |(index, _)| index.0),
         };
-        let (mut next, end) = (to_index(from), to_index(to));
+        // The contract tolerates purged entries at the start of the range.
+        let (mut next, end) = (to_index(from).max(self.log.first()), to_index(to));
         let mut entries = Vec::new();
         while next < end {
             let some = self.entries(next, end, APPEND_BYTES_MAX)?;
@@ -128,6 +155,8 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        // openraft treats a saved vote as proof that all earlier writes are durable, and then acknowledges them to the leader.
+        self.write_barrier().await?;
         let stored = StoredVote {
             term: Term(vote.leader_id.term),
             node: Some(NodeId(vote.leader_id.voted_for)),
@@ -174,62 +203,26 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let last = last.map(|id| to_index(id.index));
-        let (done, wait) = environment::channel::oneshot::channel();
         let flushed = self.flushed.clone();
-        let result = move |result: io::Result<()>| {
-            flushed.set(last.unwrap_or_default());
-            // Nobody waits any more when the node is stopping.
-            done.send(result).ok();
-        };
-        self.log.truncate_after(last, Box::new(result));
-        wait.await
-            .unwrap_or_else(|_| Err(io::Error::other("the log has stopped")))
+        completion(|done| {
+            let truncated = move |result: io::Result<()>| {
+                match &result {
+                    Ok(()) => flushed.set(last.unwrap_or_default()),
+                    // Entries up to `last` may have been lost with the same write, and must not be applied.
+                    Err(_) => flushed.close(),
+                }
+                done(result);
+            };
+            self.log.truncate_after(last, Box::new(truncated));
+        })
+        .await
     }
 
     async fn purge(&mut self, through: LogId) -> Result<(), io::Error> {
         let (index, term) = from_log_id(&through);
-        let (done, wait) = environment::channel::oneshot::channel();
-        // Nobody waits any more when the node is stopping.
-        self.retained
-            .purge(index, term, Box::new(move |result| drop(done.send(result))));
-        wait.await
-            .unwrap_or_else(|_| Err(io::Error::other("the log has stopped")))
+        completion(|done| self.retained.purge(index, term, done)).await
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use environment::real;
-    use machine::ClusterId;
-    use store::log::{Identity, LogOptions};
-
-    use super::*;
-    use crate::snapshots::Keeper;
-
-    #[tokio::test]
-    async fn what_was_purged_meanwhile_is_no_error_for_a_stream_that_still_asks_for_it() {
-        let environment = real::environment();
-        let directory = tempfile::tempdir().expect("a directory");
-        let identity = Identity {
-            cluster: ClusterId(7),
-            node: NodeId(1),
-        };
-        let opened = Log::open(&environment, directory.path(), identity, LogOptions::default()).expect("a log");
-        let measures = Arc::new(Measures::new(NodeId(1), environment.clock.clone()));
-        let keeper = Keeper::open(environment.disk.clone(), directory.path(), ClusterId(7)).expect("it opens");
-        let retained = Retained::new(opened.log.clone(), keeper, 0);
-        let mut store = LogStore::new(opened.log.clone(), Arc::default(), retained, measures);
-        let id = |index| to_log_id(to_index(index), Term(1)).expect("an id");
-        let entries = (0..10).map(|index| Entry {
-            log_id: id(index),
-            payload: openraft::EntryPayload::Blank,
-        });
-        store.append(entries, IOFlushed::noop()).await.expect("appended");
-        store.purge(id(5)).await.expect("purged");
-        let read = store.limited_get_log_entries(4, 10).await.expect("no error");
-        assert_eq!(read.len(), 0);
-        let read = store.limited_get_log_entries(6, 10).await.expect("what is there");
-        assert_eq!(read.len(), 4);
-        opened.log.shutdown().await;
-    }
-}
+mod tests;
