@@ -176,6 +176,13 @@ impl CrashDisk {
         }
     }
 
+    /// Marks unsynced writes clean, as Linux does after a failed fsync: they stay readable, but no later sync stores them.
+    pub fn mark_pages_clean(&self) {
+        for file in &mut self.inner.state.lock().files {
+            file.pending.clear();
+        }
+    }
+
     /// The whole of a file.
     pub fn get(&self, path: &Path) -> Vec<u8> {
         let state = self.inner.state.lock();

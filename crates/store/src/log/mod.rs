@@ -153,6 +153,8 @@ impl Log {
         }
         let vote = open_vote(disk, directory, identity, &mut recovered.warnings)?;
         let committed = open_committed(disk, directory, identity)?;
+        // An earlier process may have created these files and stopped before it synced their names.
+        disk.sync_dir(directory).map_err(Error::disk(directory))?;
 
         let files = Files::start(environment, directory.to_owned(), options.segment_bytes);
         files.prepare(recovered.sequence_next);

@@ -112,6 +112,8 @@ fn drop_unused(
 ) -> Result<(), Error> {
     while let Some(sequence) = sequences.last().copied() {
         let path = segment::path(directory, sequence);
+        // If an earlier start zeroed a torn tail and its fsync failed, the cache hides frames that are still on the disk.
+        disk.open(&path).map_err(Error::disk(&path))?.forget_copy();
         let (_, bytes) = read(disk, &path)?;
         let used = bytes.iter().any(|byte| *byte != 0);
         if used {
@@ -211,9 +213,19 @@ fn replay(recovered: &mut Recovered, found: &Found, salt: u32, scan: &Scan) -> R
     Ok(())
 }
 
-/// Cuts a torn tail off, and makes sure that what was read is durable: it may have come from the system's cache.
+/// Zeroes a torn tail, and makes the frames that were read durable.
+///
+/// A sync alone is not enough. After a failed fsync, Linux keeps the pages in its cache but marks them clean, so they are
+/// readable although no later sync writes them. Everything after the last offset that a frame records as durable is
+/// therefore written again.
 fn settle_last(found: &Found, salt: u32, scan: &Scan, recovered: &mut Recovered) -> Result<Current, Error> {
     let end = scan.end as usize;
+    let durable = scan.frames.iter().map(|(_, frame)| frame.durable).max().unwrap_or(0);
+    let unconfirmed = found.bytes.get(durable as usize..end).unwrap_or_default();
+    found
+        .file
+        .write_all_at(unconfirmed, u64::from(durable))
+        .map_err(Error::disk(&found.path))?;
     if let Some(detail) = scan.torn {
         let last = found.bytes.iter().rposition(|byte| *byte != 0).map_or(end, |at| at + 1);
         let cut = last.saturating_sub(end);

@@ -56,8 +56,6 @@ impl Slots {
         let mut bytes = vec![0; SLOT_BYTES * 2];
         let read = file.read_at(&mut bytes, 0).map_err(Error::disk(path))?;
         bytes.truncate(read);
-        // What is read now is relied on from now on; it may have come from the system's cache.
-        file.sync_data().map_err(Error::disk(path))?;
         let mut newest = None;
         let mut wrong = None;
         for bytes in bytes.chunks(SLOT_BYTES) {
@@ -71,6 +69,10 @@ impl Slots {
         let Some((count, value)) = newest else {
             return Err(wrong.unwrap_or_else(|| format.unreadable(path, "it is empty")).into());
         };
+        // The value may come from a cached page whose fsync failed. Only writing it again makes a sync store it.
+        file.write_all_at(&slot(&format, identity, count, &value), slot_offset(count))
+            .and_then(|()| file.sync_data())
+            .map_err(Error::disk(path))?;
         let slots = Slots {
             file,
             format,
@@ -90,7 +92,7 @@ impl Slots {
     pub(super) fn save(&mut self, value: &Value, sync: bool) -> io::Result<()> {
         let count = self.count + 1;
         let bytes = slot(&self.format, self.identity, count, value);
-        self.file.write_all_at(&bytes, (count % 2) * SLOT_BYTES as u64)?;
+        self.file.write_all_at(&bytes, slot_offset(count))?;
         if sync {
             self.file.sync_data()?;
         }
@@ -103,6 +105,10 @@ impl Slots {
 pub(super) fn discard(disk: &(dyn Disk + 'static), path: &Path) -> Result<(), Error> {
     let removed = disk.remove_file(path).or_else(|_| disk.remove_dir_all(path));
     removed.map_err(Error::disk(path))
+}
+
+fn slot_offset(count: u64) -> u64 {
+    (count % 2) * SLOT_BYTES as u64
 }
 
 fn slot(format: &Format, identity: Identity, count: u64, value: &Value) -> [u8; SLOT_BYTES] {

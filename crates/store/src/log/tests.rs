@@ -13,6 +13,7 @@ use crate::crash_disk::{CrashDisk, Dice};
 
 mod crash;
 mod damage;
+mod failed_sync;
 mod hostile;
 mod twin;
 
