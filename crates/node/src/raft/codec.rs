@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use machine::GroupId;
 use machine::codec::{Codec, Error, Reader};
+use machine::{GroupId, NodeId, Term};
 use openraft::EntryPayload;
 use openraft::impls::{BasicNode, leader_id_std};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
@@ -220,6 +220,17 @@ pub fn decode_vote_answer(bytes: &[u8]) -> Result<VoteResponse<Types>, Error> {
     let last = take_log_id(&mut reader)?;
     reader.end()?;
     Ok(VoteResponse::new(vote, last, granted))
+}
+
+/// Returns a pre-vote request for term 0. It changes nothing at the receiver, and every release responds with its vote.
+pub fn term_probe(node: NodeId) -> Vec<u8> {
+    encode_vote(&VoteRequest::new(Vote::new(0, node.0), None))
+}
+
+/// Returns the term in the response to a [`term_probe`].
+pub fn probed_term(response: &[u8]) -> Option<Term> {
+    let response = decode_vote_answer(response).ok()?;
+    Some(Term(response.vote.leader_id.term))
 }
 
 pub fn encode_transfer(request: &TransferLeaderRequest<Types>) -> Vec<u8> {

@@ -78,8 +78,13 @@ impl PeerService {
                 Ok(codec::encode_append_answer(&answer))
             }
             Kind::Vote | Kind::PreVote => {
-                self.may_vote()?;
                 let request = codec::decode_vote(&body).map_err(|error| text(&error))?;
+                // A term probe is no election: it is not counted, and a node that may not vote responds too.
+                if kind == Kind::PreVote && request.vote.leader_id.term == 0 {
+                    let response = raft.pre_vote(request).await.map_err(|error| text(&error))?;
+                    return Ok(codec::encode_vote_answer(&response));
+                }
+                self.may_vote()?;
                 let measures = &self.group.measures().raft;
                 let (answer, counted) = match kind {
                     Kind::PreVote => (raft.pre_vote(request).await, &measures.pre_votes),

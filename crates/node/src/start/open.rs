@@ -190,8 +190,7 @@ async fn settle(
     if recovery::is_fresh(&parts.log) {
         return Ok(());
     }
-    let last = parts.log.last().map(|(last, _)| last).unwrap_or_default();
-    let checked = memory::check(environment, listener, identity, (catalog, last), condition).await;
+    let checked = memory::check(environment, listener, identity, (catalog, &parts.log), condition).await;
     checked.map_err(StartError::Store)
 }
 
