@@ -43,7 +43,7 @@ impl ClusterId {
     }
 }
 
-number!(/// A client's session: a number of its cluster, and the entry that opened it.
+number!(/// A client's session. The value is opaque: it implies neither age nor order.
     SessionId(u64));
 number!(/// Position of a request within its session, from 1.
     Sequence(u64));

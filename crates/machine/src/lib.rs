@@ -17,6 +17,7 @@ mod entry;
 mod excerpt;
 pub mod failure;
 mod feeds;
+mod history;
 mod ids;
 mod indexes;
 mod json;
@@ -88,6 +89,7 @@ pub use entry::{
 pub use excerpt::both_ends;
 pub use failure::{Cause, Failure, FailureCode, NoDocument};
 pub use feeds::{Feed, Feeds, RowChange, SwitchFeed, feed_of};
+pub use history::HistoryId;
 pub use ids::{
     ChangeId, ClusterId, Digest, GroupId, Index, Level, MeterNumber, NodeId, Offset, Sequence, SessionId, Shape,
     TableId, Term, TimeMs, Version,

@@ -72,6 +72,12 @@ pub fn refound(
     if !keeps_tokens && catalog.has(Feature::Access) {
         catalog.cluster.access.forget_tokens();
     }
+    // Cursors that name no history identify a feed by `since` alone, and may point past the end of the backup.
+    if !catalog.has(Feature::UniqueIds) {
+        for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
+            feed.since.0 = feed.since.0.saturating_add(1);
+        }
+    }
     // Its nodes have certificates of their own, or none yet.
     catalog.cluster.security = Security::default();
     let level = catalog.cluster.level;

@@ -111,7 +111,14 @@ mod tests {
         assert!(NAMES.is_sorted());
         let decisions = [
             Decision::Done { index: Index(7) },
-            Decision::SessionOpened(SessionId(8)),
+            Decision::SessionOpened {
+                session: SessionId(8),
+                index: Index(8),
+            },
+            Decision::SessionOpened {
+                session: SessionId((1 << 52) + 5),
+                index: Index(8),
+            },
             Decision::Planned(ChangeId(9)),
             Decision::Registered(NodeId(2)),
             Decision::Answered(vec![Ok(7), Err(crate::kafka::Code::INVALID_RECORD.because("no"))]),
@@ -121,5 +128,12 @@ mod tests {
             assert_eq!(Decision::from_bytes(&decision.to_bytes()), Ok(decision));
         }
         assert_eq!(known("made_up_later"), OTHER);
+    }
+
+    #[test]
+    fn level_2_session_keeps_its_encoding() {
+        let (session, index) = (SessionId((7 << 40) + 8), Index(8));
+        let released = [vec![2], session.to_bytes()].concat();
+        assert_eq!(Decision::SessionOpened { session, index }.to_bytes(), released);
     }
 }

@@ -10,14 +10,7 @@ use replies::Replies;
 pub(crate) use request_hash::RequestHash;
 
 use crate::codec::{Codec, Error, Reader};
-use crate::machine::Machine;
-use crate::{Claim, ClusterId, Feature, Index, Reply, Sequence, SessionId, StateError, StateRead, TimeMs, limits};
-
-/// Bits of a session's id that count entries. Above them stands a number of its cluster, so that those of two clusters hardly ever meet; all
-/// of it together is a number that JSON has exactly.
-const ENTRY_BITS: u32 = 40;
-/// Numbers of clusters.
-const CLUSTERS: u64 = 1 << 12;
+use crate::{Claim, Reply, Sequence, SessionId, StateError, StateRead, TimeMs, limits};
 
 /// One client's requests, as far as they are remembered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -227,25 +220,6 @@ impl Sessions {
             sessions.open.insert(SessionId(id), session);
         }
         Ok(sessions)
-    }
-}
-
-impl SessionId {
-    /// The entry that opened it.
-    #[must_use]
-    pub fn entry(self) -> Index {
-        Index(self.0 % (1 << ENTRY_BITS))
-    }
-}
-
-impl Machine {
-    /// The session that an entry opens.
-    pub(crate) fn session_of(&self, index: Index) -> SessionId {
-        let ClusterId(cluster) = self.catalog.cluster.id;
-        match self.catalog.has(Feature::Takeovers) {
-            true => SessionId(((cluster % CLUSTERS) << ENTRY_BITS) + index.0),
-            false => SessionId(index.0),
-        }
     }
 }
 

@@ -65,8 +65,7 @@ impl Codec for Proposed {
 impl From<Decision> for Proposed {
     fn from(decision: Decision) -> Self {
         match decision {
-            Decision::Done { index } => Proposed::Done(index),
-            Decision::SessionOpened(session) => Proposed::Done(Index(session.0)),
+            Decision::Done { index } | Decision::SessionOpened { index, .. } => Proposed::Done(index),
             Decision::Planned(change) => Proposed::Done(Index(change.0)),
             Decision::Registered(node) => Proposed::Registered(node),
             Decision::Answered(_) => Proposed::Refused("it is no entry of a node's own".to_owned()),

@@ -46,7 +46,7 @@ pub use condition::{Ending, order_rebuild};
 pub use duties::Retention;
 pub use measures::{EntryTimes, Observed};
 pub use node::{Config, Node, StartError, UpkeepOptions};
-pub use recovery::{Survivor, collect, recover};
+pub use recovery::{Recovery, Survivor, collect, recover};
 pub use restore::{Restored, restore};
 pub use snapshots::Trouble;
 pub use upkeep::Upkeep;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use environment::{Environment, FileLock};
 use machine::codec::Codec;
-use machine::{Body, Catalog, ClusterId, Entry, Index, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
+use machine::{Body, Catalog, ClusterId, Entry, Index, Level, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
 use store::format::identity::{self, StoredIdentity};
 use store::format::notes;
 use store::log::{Identity, Log, LogOptions, Record, Vote};
@@ -40,6 +40,15 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<NodeId>>,
     /// The members that it knows, with their names.
     pub names: BTreeMap<NodeId, String>,
+}
+
+/// A recovery that was written to the survivor's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Recovery {
+    /// The entry that records it.
+    pub index: Index,
+    /// The highest level that the survivor has applied.
+    pub level: Level,
 }
 
 /// A data directory that is open, and whose node does not run.
@@ -172,10 +181,10 @@ pub async fn recover(
     data: &Path,
     (cluster, last): (ClusterId, (Index, Term)),
     how: Recover,
-) -> Result<Index, String> {
+) -> Result<Recovery, String> {
     let site = Site::open(environment, &backend, data)?;
     let recovered = match site.identity.cluster == cluster {
-        true => force(&site, last, how).await,
+        true => force(&site, last, how.with_nonce(environment.chance.next_u64())).await,
         false => Err(format!(
             "this is a directory of cluster {:016x}, and the plan is for cluster {:016x}",
             site.identity.cluster.0, cluster.0
@@ -194,7 +203,7 @@ pub fn is_fresh(log: &Log) -> bool {
     entry.is_some_and(|entry| matches!(entry.body, Body::Recover(_)))
 }
 
-async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Index, String> {
+async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
     if site.identity.node != how.survivor {
         return Err(format!(
             "this is the directory of node {}, and the plan is for node {}",
@@ -230,5 +239,9 @@ async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Inde
     site.log.save_vote(vote).map_err(|error| error.to_string())?;
     let records: Vec<Record> = vec![members, said];
     wait_for(|done| site.log.append(records, done)).await?;
-    Ok(at.next())
+    Ok(Recovery {
+        index: at.next(),
+        // The last checkpoint can be older than a raise, which the identity file records at once.
+        level: site.identity.level.max(site.catalog().cluster.level),
+    })
 }

@@ -36,6 +36,8 @@ pub struct Restored {
     pub digest: StateDigest,
     /// How many rows.
     pub rows: u64,
+    /// The level of both clusters as of that entry.
+    pub level: Level,
 }
 
 /// Makes a data directory from a backup: of the first node of a new cluster, of that name. Tokens of the old one are taken there only where it
@@ -70,7 +72,7 @@ pub async fn restore(
         ));
     }
     disk.create_dir_all(data).map_err(text)?;
-    let cluster = ClusterId(environment.chance.next_u64() | 1);
+    let cluster = header.cluster.restored(environment.chance.next_u64());
     let founder = RegisterNode {
         nonce: environment.chance.next_u64(),
         name: name.to_owned(),
@@ -100,6 +102,7 @@ pub async fn restore(
         index: header.index,
         digest: header.digest,
         rows: sums.rows,
+        level,
     })
 }
 

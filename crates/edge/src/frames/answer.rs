@@ -132,7 +132,7 @@ impl Frames {
             false => Body::OpenSession,
         };
         match self.cluster.propose(body).await {
-            Ok(Decision::SessionOpened(session)) => Ok(FromServer::SessionOpened(session.0)),
+            Ok(Decision::SessionOpened { session, .. }) => Ok(FromServer::SessionOpened(session.0)),
             Ok(Decision::Refused { code, reason }) => Err(codes::of_refused(code, &reason)),
             Ok(
                 decision @ (Decision::Done { .. }

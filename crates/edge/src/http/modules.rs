@@ -160,7 +160,7 @@ async fn propose_pieces(
         match api.router.propose(work, &body).await? {
             Decision::Done { index } => last = index,
             Decision::Refused { code, reason } => return Ok(Err(codes::of_refused(code, &reason))),
-            decision @ (Decision::SessionOpened(_)
+            decision @ (Decision::SessionOpened { .. }
             | Decision::Planned(_)
             | Decision::Registered(_)
             | Decision::Answered(_)) => {

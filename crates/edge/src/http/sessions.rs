@@ -27,8 +27,8 @@ pub(super) async fn open(State(api): State<Arc<Api>>, request: Request) -> Resul
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
     // A session that was opened and never heard of is forgotten by itself: to open another harms nobody.
     match api.propose(request, Body::OpenSession, true).await? {
-        Routed::Here(Decision::SessionOpened(session)) => {
-            Ok(decided(session.entry(), SessionOpened { session: session.0 }))
+        Routed::Here(Decision::SessionOpened { session, index }) => {
+            Ok(decided(index, SessionOpened { session: session.0 }))
         }
         Routed::Here(decision) => Err(codes::unexpected(&decision)),
         Routed::Elsewhere(response) => Ok(response),

@@ -294,7 +294,10 @@ impl Fake {
             state.committed = state.applied;
             let index = state.applied;
             Ok(match body {
-                Body::OpenSession => Decision::SessionOpened(SessionId(index.0)),
+                Body::OpenSession => Decision::SessionOpened {
+                    session: SessionId(index.0),
+                    index,
+                },
                 Body::PlanApplication(_) | Body::PlanGuarded(_) => {
                     state
                         .catalog

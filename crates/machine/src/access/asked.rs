@@ -149,7 +149,7 @@ impl Told {
         let (outcome, bytes_max) = match decision {
             Decision::Refused { code, .. } => (format!("refused\",\"code\":\"{code}"), REFUSED_BYTES_MAX),
             Decision::Done { .. }
-            | Decision::SessionOpened(_)
+            | Decision::SessionOpened { .. }
             | Decision::Planned(_)
             | Decision::Registered(_)
             | Decision::Answered(_) => ("done".to_owned(), usize::MAX),

@@ -185,12 +185,8 @@ impl<'a> CommandContext<'a> {
         index: Index,
         seed: (u64, u64),
     ) -> Self {
-        // Two clusters that have served the same rows must not draw the same numbers.
-        let cluster = match tables.catalog.has(Feature::Takeovers) {
-            true => tables.catalog.cluster.id.0,
-            false => 0,
-        };
-        let random = mix(seed.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ mix(seed.1) ^ cluster);
+        // Two histories that share an index must not draw the same numbers.
+        let random = mix(seed.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ mix(seed.1) ^ tables.catalog.id_seed());
         CommandContext {
             tables,
             state,

@@ -109,10 +109,10 @@ impl Machine {
     }
 
     pub(super) fn open_session(&mut self, index: Index, by: Option<&Caller>) -> Decision {
-        let id = self.session_of(index);
+        let session = self.catalog.session_id(index);
         self.sessions
-            .open(id, by.map(|caller| caller.name.clone()), self.position.time);
-        Decision::SessionOpened(id)
+            .open(session, by.map(|caller| caller.name.clone()), self.position.time);
+        Decision::SessionOpened { session, index }
     }
 
     fn mark_digest(&mut self, index: Index) -> Decision {

@@ -10,6 +10,7 @@ mod events;
 mod faults;
 mod feeds;
 mod force;
+mod history;
 mod hostile;
 mod indexes;
 mod kafka;
@@ -467,7 +468,7 @@ fn another_command_under_a_used_sequence_is_refused_from_level_2_on() {
     for (level, answered) in [(Level(1), "applied"), (Level(2), "sequence_reused")] {
         let mut run = Run::at(level);
         run.switched(1, 1, &[]);
-        let Decision::SessionOpened(session) = run.control(Body::OpenSession) else {
+        let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
             panic!("no session")
         };
         let claim = Some(Claim {
@@ -496,7 +497,7 @@ fn another_command_under_a_used_sequence_is_refused_from_level_2_on() {
 fn a_repeat_gets_the_first_answer_and_changes_nothing() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
-    let Decision::SessionOpened(session) = run.control(Body::OpenSession) else {
+    let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session")
     };
     let claim = |sequence| {
@@ -686,7 +687,7 @@ fn an_entry_whose_code_is_not_here_parks_and_goes_on_once_it_is() {
 fn what_is_saved_is_loaded_and_goes_on_with_the_same_digest() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
-    let Decision::SessionOpened(session) = run.control(Body::OpenSession) else {
+    let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session")
     };
     let claim = Claim {

@@ -84,7 +84,7 @@ kinds! {
     1 Genesis(body: Genesis) [First];
     /// Requests of clients, packed.
     2 Requests(body: Vec<Request>) [];
-    /// Opens a session, whose id is this entry's index.
+    /// Opens a session, whose id is derived from this entry's index.
     3 OpenSession [Clients];
     /// A piece of a module.
     4 ModuleChunk(body: ModuleChunk) [];

@@ -48,8 +48,8 @@ impl Applying<'_, '_> {
             .0
             .wrapping_mul(limits::ENTRY_COMMANDS_MAX as u64)
             .wrapping_add(place as u64);
-        // So that a producer of another cluster is not taken for one of this.
-        let id = (number ^ self.machine.catalog.cluster.id.0) & (i64::MAX as u64);
+        // The seed separates this history's producers from those of other clusters and of lost entries.
+        let id = (number ^ self.machine.catalog.id_seed()) & (i64::MAX as u64);
         self.note_use(id, caller, true)?;
         self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
         Ok(id)

@@ -18,7 +18,12 @@ pub enum Decision {
         index: Index,
     },
     /// A session was opened.
-    SessionOpened(SessionId),
+    SessionOpened {
+        /// Its id.
+        session: SessionId,
+        /// The entry that opened it.
+        index: Index,
+    },
     /// A change was planned.
     Planned(ChangeId),
     /// A node was registered.
@@ -38,7 +43,13 @@ impl Codec for Decision {
     fn encode(&self, out: &mut Vec<u8>) {
         let (kind, number) = match self {
             Decision::Done { index } => (1, index.0),
-            Decision::SessionOpened(session) => (2, session.0),
+            // Released nodes know only this form, and derive the index from the id.
+            Decision::SessionOpened { session, index } if session.embedded_index() == Some(*index) => (2, session.0),
+            Decision::SessionOpened { session, index } => {
+                out.push(7);
+                session.encode(out);
+                return index.encode(out);
+            }
             Decision::Planned(change) => (3, change.0),
             Decision::Registered(node) => (4, node.0),
             Decision::Answered(answers) => {
@@ -67,9 +78,18 @@ impl Codec for Decision {
         let number = u64::decode(reader)?;
         match kind {
             1 => Ok(Decision::Done { index: Index(number) }),
-            2 => Ok(Decision::SessionOpened(SessionId(number))),
+            2 => {
+                let session = SessionId(number);
+                let index = session.embedded_index();
+                let index = index.ok_or_else(|| reader.invalid("a session id is out of range"))?;
+                Ok(Decision::SessionOpened { session, index })
+            }
             3 => Ok(Decision::Planned(ChangeId(number))),
             4 => Ok(Decision::Registered(NodeId(number))),
+            7 => Ok(Decision::SessionOpened {
+                session: SessionId(number),
+                index: Codec::decode(reader)?,
+            }),
             kind => Err(reader.unknown("decision", u64::from(kind))),
         }
     }

@@ -27,7 +27,7 @@ async fn a_follower_has_the_leader_take_a_command_and_hears_what_came_of_it() {
     let failed = follower.cluster.submit_to(leader, &request("nobody's")).await;
     assert!(matches!(failed.map(|reply| reply.outcome), Ok(Outcome::Failed(_))));
     let session = follower.cluster.propose_to(leader, &Body::OpenSession).await;
-    assert!(matches!(session, Ok(Decision::SessionOpened(_))), "{session:?}");
+    assert!(matches!(session, Ok(Decision::SessionOpened { .. })), "{session:?}");
     // Whoever does not lead takes nothing, and says so.
     let other = members.iter().rfind(|member| !leads(member)).expect("two follow");
     let refused = follower

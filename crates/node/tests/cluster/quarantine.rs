@@ -147,7 +147,7 @@ async fn skip(world: &World, members: &[&Member], entry: Index) -> Decision {
 
 /// Submits 666 to whoever leads; gives the session under which that was done.
 async fn submit_poison(world: &World, members: &[&Member]) -> Claim {
-    let Decision::SessionOpened(session) = world.propose(members, Body::OpenSession).await else {
+    let Decision::SessionOpened { session, .. } = world.propose(members, Body::OpenSession).await else {
         panic!("no session");
     };
     let claim = Claim {

@@ -66,7 +66,7 @@ async fn two_of_five_go_on_and_a_lost_one_that_comes_back_ends() {
             .unwrap_err()
             .contains("the plan is for cluster 0000000000000007")
     );
-    let at: Index = recover("a", &a).await.expect("it is the only voter");
+    let at: Index = recover("a", &a).await.expect("it is the only voter").index;
     assert!(recover("a", &a).await.unwrap_err().contains("plan again"));
     let a = world.start("a", &[1], None).await;
     assert_eq!(world.add(&[&a], 1).await, "8", "what b lacked is there");

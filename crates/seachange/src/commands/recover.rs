@@ -2,6 +2,7 @@
 
 mod plan;
 mod survivor;
+pub(super) mod warnings;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -93,8 +94,12 @@ impl Command {
             Command::Apply(ApplyArguments { plan, data }) => {
                 let plan: Plan = read(&plan)?;
                 let (last, how) = plan.orders()?;
-                let index = node::recover(&environment, backend, &data, last, how).await;
-                let index = index.map_err(|error| Stopped::failed(format!("nothing was done: {error}"), ""))?;
+                let recovery = node::recover(&environment, backend, &data, last, how).await;
+                let node::Recovery { index, level } =
+                    recovery.map_err(|error| Stopped::failed(format!("nothing was done: {error}"), ""))?;
+                if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {
+                    output::progress(warning);
+                }
                 output::line(format!(
                     "{} is the only voter from entry {index} on. Start it: seachange serve --data {}\nThen start the other survivors as \
                      they are, and a new node for each that is gone: seachange serve --join HOST:PORT",

@@ -8,7 +8,7 @@ use anyhow::Context;
 use environment::Environment;
 use serde_json::json;
 
-use super::recover::backend;
+use super::recover::{backend, warnings};
 use crate::config::home;
 use crate::exit::Stopped;
 use crate::output;
@@ -65,6 +65,10 @@ impl Arguments {
         let restored = node::restore(&environment, backend, &from, &self.data, ("restored", self.keep_tokens))
             .await
             .map_err(|error| Stopped::failed(format!("cannot restore: {error}"), ""))?;
+        output::progress(warnings::lost_entries(restored.index.0));
+        if let Some(warning) = warnings::reused_ids(restored.level) {
+            output::progress(warning);
+        }
         let (cluster, from) = (
             format!("{:016x}", restored.cluster.0),
             format!("{:016x}", restored.from.0),

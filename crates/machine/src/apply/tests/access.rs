@@ -121,7 +121,7 @@ fn what_was_granted_is_checked_where_it_is_applied() {
 fn a_session_is_whose_who_opened_it() {
     let mut run = Run::closed();
     let opened = run.control(Body::OpenSession.asked_by(by(named("bob"))));
-    let Decision::SessionOpened(session) = opened else {
+    let Decision::SessionOpened { session, .. } = opened else {
         panic!("{opened:?}");
     };
     let claim = |sequence| {

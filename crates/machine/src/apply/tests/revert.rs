@@ -284,7 +284,7 @@ fn a_change_without_safeguards_stays_where_it_is() {
 fn a_repeat_after_going_back_is_answered_as_the_first_time() {
     let mut run = Run::new();
     run.guarded(ON_TRAP);
-    let Decision::SessionOpened(session) = run.control(Body::OpenSession) else {
+    let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session");
     };
     let claim = Claim {

@@ -24,7 +24,7 @@ fn both() -> (Run, Run) {
 impl Run {
     fn session(&mut self) -> SessionId {
         match self.control(Body::OpenSession) {
-            Decision::SessionOpened(session) => session,
+            Decision::SessionOpened { session, .. } => session,
             other => panic!("{other:?}"),
         }
     }
@@ -578,7 +578,8 @@ fn a_cluster_takes_over_again_though_the_other_one_has_other_addresses_by_now() 
         hold_ms: 1,
     };
     assert_eq!(blue.hand_over(ChangeId(6), step), Ok(fence));
-    let there = green.session().entry();
+    green.session();
+    let there = green.machine.applied();
     blue.step_over(back, TakeoverStep::Fenced { fence: there }).unwrap();
     assert_eq!(
         blue.machine.catalog().cluster.service.serving,

@@ -6,7 +6,7 @@ use super::*;
 fn what_clients_send_is_counted_by_command_and_version_and_a_repeat_is_not() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
-    let Output::Decision(Decision::SessionOpened(session)) = run.entry(Body::OpenSession).unwrap() else {
+    let Output::Decision(Decision::SessionOpened { session, .. }) = run.entry(Body::OpenSession).unwrap() else {
         panic!("no session");
     };
     let claim = Some(Claim {

@@ -44,11 +44,13 @@ pub enum Feature {
     Access,
     /// Kafka's clients have topics, producers and groups.
     Topics,
+    /// Session ids, producer ids, feed cursors and random numbers differ after a recovery or a restore.
+    UniqueIds,
 }
 
 impl Feature {
     /// All of them, in the order of their levels.
-    pub const ALL: [Feature; 18] = [
+    pub const ALL: [Feature; 19] = [
         Feature::KeptTables,
         Feature::RequestHashes,
         Feature::PanicTexts,
@@ -67,6 +69,7 @@ impl Feature {
         Feature::Takeovers,
         Feature::Access,
         Feature::Topics,
+        Feature::UniqueIds,
     ];
 
     /// The first level that has it.
@@ -91,6 +94,7 @@ impl Feature {
             | Feature::Takeovers
             | Feature::Access
             | Feature::Topics => Level(2),
+            Feature::UniqueIds => Level(3),
         }
     }
 
@@ -128,6 +132,9 @@ impl Feature {
             Feature::Migrations => "rows cannot come from another cluster: somebody copies them by hand",
             Feature::Access => "whoever reaches a node may do everything, and nobody can say who did",
             Feature::Topics => "Kafka's clients are not served",
+            Feature::UniqueIds => {
+                "after a recovery or a restore, session ids can be issued again, and a command can then be acknowledged without being applied"
+            }
             Feature::Takeovers => "no other cluster can take over with its clients: they are led over by hand",
             Feature::PassedCommands => {
                 "a command over HTTP that reaches another node than the leader goes on over a new connection, which takes time"

@@ -4,6 +4,7 @@ use machine::{ClusterId, Index, NodeId, Recover, Term};
 use serde::{Deserialize, Serialize};
 
 use super::survivor::Survivor;
+use super::warnings;
 use crate::exit::Stopped;
 use crate::output;
 
@@ -85,8 +86,9 @@ impl Plan {
         let gone: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
         let lost = match self.may_lose {
             true => format!(
-                "lost are commands behind entry {}, if any were acknowledged",
-                output::grouped(*last)
+                "commands acknowledged after entry {} may be lost\n{}",
+                output::grouped(*last),
+                warnings::lost_entries(*last)
             ),
             false => "nothing that was acknowledged is lost".to_owned(),
         };
@@ -189,6 +191,14 @@ mod tests {
             plan.text()
         );
         assert_eq!(plan.orders().unwrap().0, (ClusterId(1), (Index(100), Term(4))));
+    }
+
+    #[test]
+    fn lossy_plan_warns_about_revocations() {
+        let lossy = plan(&[survivor(1, (100, 4), 3)], &["n2", "n3"]).unwrap();
+        assert!(lossy.text().contains("token revocations"), "{}", lossy.text());
+        let lossless = plan(&[survivor(1, (100, 4), 2)], &["n2"]).unwrap();
+        assert!(!lossless.text().contains("warning"), "{}", lossless.text());
     }
 
     #[test]
