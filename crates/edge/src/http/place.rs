@@ -4,9 +4,48 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use machine::{Index, Offset};
+use machine::{HistoryId, Index, Offset};
 
 use super::cursor;
+
+/// A position in a feed, as clients hold it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct FeedCursor {
+    pub place: Place,
+    /// The history in which the position is valid. Cursors that were issued below level 3 have none.
+    pub history: Option<HistoryId>,
+}
+
+impl FeedCursor {
+    /// Returns whether the cursor was issued by another cluster, or before a recovery or a restore.
+    pub fn is_foreign(&self, current: Option<HistoryId>) -> bool {
+        self.history.is_some() && self.history != current
+    }
+}
+
+impl fmt::Display for FeedCursor {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.history {
+            Some(HistoryId(history)) => write!(formatter, "{}.{history:016x}", self.place),
+            None => self.place.fmt(formatter),
+        }
+    }
+}
+
+impl FromStr for FeedCursor {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<FeedCursor, String> {
+        // A suffix that is not a history stays in the position, which rejects it.
+        let tagged = text.split_once('.').and_then(|(place, digits)| {
+            let history = u64::from_str_radix(digits, 16).ok()?;
+            Some((place, Some(HistoryId(history))))
+        });
+        let (place, history) = tagged.unwrap_or((text, None));
+        let place = place.parse()?;
+        Ok(FeedCursor { place, history })
+    }
+}
 
 /// Where a follower stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +122,21 @@ impl FromStr for Place {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cursor_is_bound_to_its_history() {
+        let (own, other) = (Some(HistoryId(0xab)), Some(HistoryId(0xac)));
+        let parsed = |text: &str| {
+            let cursor: FeedCursor = text.parse().unwrap();
+            assert_eq!(cursor.to_string(), text);
+            [own, other, None].map(|current| cursor.is_foreign(current))
+        };
+        assert_eq!(parsed("c5-3.00000000000000ab"), [false, true, true]);
+        assert_eq!(parsed("c5-3"), [false, false, false], "it survives a raise");
+        for text in ["c5-3.", "c5-3.x", "c5-3.1.2", ".ab", "r5-3-9-61.ü"] {
+            assert!(text.parse::<FeedCursor>().is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn a_place_comes_back_and_nothing_else_is_one() {

@@ -16,7 +16,7 @@ use machine::{
 use super::events::{self, Span, Woken};
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::feed::{Feed, Form};
-use super::place::{InFeed, Place};
+use super::place::{FeedCursor, InFeed, Place};
 use super::problems::{READ, WRITE, problems};
 use super::{Api, tables};
 use crate::codes::{self, Refusal};
@@ -70,7 +70,13 @@ pub(super) async fn follow(
     // Behind this nothing is missing here that the cursor's node may have had.
     let shown = api.shown(Consistency::Linearizable).await?;
     let place = match (cursor, parameters.from) {
-        (Some(cursor), _) => cursor.parse().map_err(Refusal::malformed)?,
+        (Some(cursor), _) => {
+            let cursor: FeedCursor = cursor.parse().map_err(Refusal::malformed)?;
+            if cursor.is_foreign(api.cluster.catalog().history()) {
+                return Err(codes::of_read(&ReadError::ChangesGone { table }));
+            }
+            cursor.place
+        }
         (None, Some(from)) if from > shown.0 + 1 => {
             let why =
                 format!("there is no entry {from} yet: the last is {shown}; leave `from` out to begin with the rows");
@@ -402,7 +408,12 @@ impl Followed {
     }
 
     fn put(&mut self, index: Index, by: Option<ChangedBy>, row: Option<FollowedRow>) -> Result<(), Refusal> {
-        let cursor = self.place.to_string();
+        let cursor = FeedCursor {
+            place: self.place.clone(),
+            // Read for each record, because the level can rise during a response.
+            history: self.span.api.cluster.catalog().history(),
+        }
+        .to_string();
         let record = RowChange {
             cursor: cursor.clone(),
             index: index.0,

@@ -14,7 +14,7 @@ fn rows_of(digest: &Value) -> String {
     digest.as_str().unwrap().split('-').next().unwrap().to_owned()
 }
 
-async fn until(environment: &Environment, what: &str, mut met: impl FnMut() -> bool) {
+pub async fn until(environment: &Environment, what: &str, mut met: impl FnMut() -> bool) {
     let waited = environment::timeout(environment, Duration::from_secs(60), async {
         while !met() {
             environment.sleep(Duration::from_millis(50)).await;

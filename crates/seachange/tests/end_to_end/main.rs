@@ -13,6 +13,7 @@ mod demo;
 mod dev;
 mod flights;
 mod formats;
+mod identifiers;
 mod kafka;
 mod killed;
 mod load;
