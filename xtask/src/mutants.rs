@@ -1,14 +1,15 @@
-//! Deliberate bugs, each a patch of `crates/sim/mutants`: the simulator must find every one of them. One that it does not
-//! find says what it cannot see; one that no longer applies says nothing any more, and fails. One may also change the Raft crate, whose
-//! source is then copied to `vendored`.
+//! Checks that the simulator finds each deliberate bug in `crates/sim/mutants`.
+//!
+//! A mutant is a patch. It may also change openraft, whose source is then copied to `vendored`. If its description has a
+//! line `Seeds: N`, one of the first N random seeds must find it, and a scenario does not count.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
 
-/// Within so many seeds a mutant must be found, or else by a scenario.
-const SEEDS: &str = "120";
+/// Seeds to try before the scenarios, for a mutant that names no limit.
+const SEEDS: u32 = 120;
 /// Where a patch finds the source of the Raft crate.
 const LIBRARY: &str = "vendored/openraft";
 /// All files there.
@@ -28,7 +29,7 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
             copy_library(root, &tree)?;
         }
         apply(&tree, &patch)?;
-        match is_found(root, &tree)? {
+        match is_found(root, &tree, seed_limit(&std::fs::read_to_string(&patch)?)?)? {
             Some(by) => println!("mutants: {name}: found by {by}"),
             None => survived.push(name),
         }
@@ -36,10 +37,15 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     if survived.is_empty() {
         return Ok(());
     }
-    bail!(
-        "not found within {SEEDS} seeds nor by a scenario: {}",
-        survived.join(", ")
-    )
+    bail!("the simulator did not find these mutants: {}", survived.join(", "))
+}
+
+/// Returns the number in the description's `Seeds:` line, if there is one.
+fn seed_limit(patch: &str) -> anyhow::Result<Option<u32>> {
+    let mut description = patch.lines().take_while(|line| !line.starts_with("diff --git"));
+    let limit = description.find_map(|line| line.strip_prefix("Seeds:"));
+    let limit = limit.map(|number| number.trim().parse()).transpose();
+    limit.context("a mutant's `Seeds:` line must contain a number")
 }
 
 /// Every mutant that no longer applies.
@@ -145,13 +151,14 @@ fn apply(tree: &Path, patch: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What tells of it first: a seed that fails, or else a scenario.
-fn is_found(root: &Path, tree: &Path) -> anyhow::Result<Option<String>> {
+/// Returns the first violation. Seeds run in order from 1, so a failing seed is also the number of seeds needed.
+fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result<Option<String>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let sim = |arguments: &[&str]| {
         let mut command = Command::new(&cargo);
         command.args(arguments).current_dir(tree);
         command.env("CARGO_TARGET_DIR", root.join("target/mutants/build"));
+        command.env("CARGO_INCREMENTAL", "1");
         command
     };
     let built = sim(&["build", "--quiet", "-p", "sim"]).status()?;
@@ -163,8 +170,9 @@ fn is_found(root: &Path, tree: &Path) -> anyhow::Result<Option<String>> {
         let said = String::from_utf8_lossy(&said.stdout).into_owned();
         Ok(said.lines().find(|line| is_violation(line)).map(str::to_owned))
     };
-    if let Some(by) = violation(&["--seeds", SEEDS])? {
-        return Ok(Some(by));
+    let by_seed = violation(&["--seeds", &seed_limit.unwrap_or(SEEDS).to_string()])?;
+    if by_seed.is_some() || seed_limit.is_some() {
+        return Ok(by_seed);
     }
     let scenarios = files(&tree.join("crates/sim/scenarios"))?;
     let scenarios: Vec<&str> = scenarios.iter().filter_map(|path| path.to_str()).collect();
@@ -175,4 +183,16 @@ fn is_found(root: &Path, tree: &Path) -> anyhow::Result<Option<String>> {
 fn is_violation(line: &str) -> bool {
     let of_seed = line.starts_with("seed ") && line.contains(": ");
     of_seed || line.contains(": VIOLATION: ") || line.contains(": it prints something else than what is recorded")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seed_limit_comes_from_description() {
+        assert_eq!(seed_limit("A bug.\nSeeds: 300\n\ndiff --git a b\n").unwrap(), Some(300));
+        assert_eq!(seed_limit("A bug.\n\ndiff --git a b\nSeeds: 300\n").unwrap(), None);
+        assert!(seed_limit("Seeds: many\n").is_err());
+    }
 }
