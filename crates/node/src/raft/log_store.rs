@@ -172,7 +172,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         // The store gives it no further than its log reaches: a saved index past a lost tail would be fatal.
-        let stored = self.log.read_committed();
+        let stored = self.log.read_committed().filter(|_| self.log.knew_committed());
         Ok(stored.and_then(|(index, term)| to_log_id(index, term)))
     }
 
