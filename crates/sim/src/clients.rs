@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::wire::{Code, CommandOutcome, CommandReply, Consistency};
+use client::wire::{Code, CommandOutcome, CommandReply, Consistency, RowAnswer};
 use client::{Admin, Client, Error, Options};
 use environment::Environment;
 use parking_lot::Mutex;
@@ -20,8 +20,8 @@ use crate::world::{Dice, Nanos, World};
 pub const ACCOUNTS: u64 = 12;
 /// In cents.
 pub const BALANCE: i64 = 10_000;
-/// Registers that clients write and read.
-const REGISTERS: u64 = 4;
+/// The least number of registers that clients write and read.
+pub const REGISTERS_MIN: u64 = 4;
 
 /// What all clients share.
 pub struct Shared {
@@ -33,6 +33,8 @@ pub struct Shared {
     pub stop: AtomicBool,
     /// Addresses of the nodes.
     pub addresses: Vec<String>,
+    /// The number of registers. It grows with the clients, because checking is exponential in the operations that overlap.
+    pub registers: u64,
 }
 
 /// One client.
@@ -52,6 +54,16 @@ pub struct Sender {
 #[must_use]
 pub fn account(number: u64) -> String {
     format!("account-{number:02}")
+}
+
+/// Returns the log index that a read of a row reflects, whether or not the row exists.
+#[must_use]
+pub fn read_index(answer: &Result<RowAnswer, Error>) -> Option<u64> {
+    match answer {
+        Ok(answer) => Some(answer.index),
+        Err(Error::Problem(problem)) if problem.code == Code::RowNotFound => problem.index,
+        Err(_) => None,
+    }
 }
 
 impl Sender {
@@ -145,6 +157,9 @@ impl Sender {
     }
 
     fn outcome(&self, answer: Result<CommandReply, Error>) -> Outcome {
+        if let Ok(reply) = &answer {
+            self.shared.history.lock().note_write(reply.index);
+        }
         match answer {
             Ok(reply) => match reply.outcome {
                 CommandOutcome::Applied => Outcome::Applied(reply.index),
@@ -189,10 +204,14 @@ impl Sender {
         let key = self.key();
         let now = self.now();
         let called = self.shared.history.lock().call(&key, now, Action::Read(None));
+        let floor = self.shared.history.lock().written;
         let answer = self
             .admin
             .get_row("bench", "values", &key, Consistency::Linearizable)
             .await;
+        if let Some(index) = read_index(&answer) {
+            self.shared.history.lock().note_read(floor, index);
+        }
         let seen = match answer {
             Ok(answer) => Some(String::from_utf8_lossy(&answer.row.document).into_owned()),
             Err(Error::Problem(problem)) if problem.code == Code::RowNotFound => None,
@@ -207,6 +226,7 @@ impl Sender {
     }
 
     async fn sum(&mut self) {
+        let floor = self.shared.history.lock().written;
         let answer = self.admin.query("ledger", "total", "", Consistency::Linearizable).await;
         let answer = match answer {
             Ok(answer) => answer,
@@ -215,6 +235,7 @@ impl Sender {
                 return;
             }
         };
+        self.shared.history.lock().note_read(floor, answer.index);
         let total: Value = serde_json::from_slice(&answer.answer).unwrap_or_default();
         let now = self.now();
         let sum = total["balance"].as_i64().unwrap_or(i64::MIN);
@@ -223,6 +244,6 @@ impl Sender {
 
     /// Of sixteen bytes, as the application asks.
     fn key(&mut self) -> String {
-        format!("register-{:07}", self.dice.below(REGISTERS))
+        format!("register-{:07}", self.dice.below(self.shared.registers))
     }
 }

@@ -20,6 +20,8 @@ pub struct Explored {
     pub simulated_seconds: f64,
     /// Commands that were acknowledged in all.
     pub acknowledged: u64,
+    /// Real time that the exploration took.
+    pub elapsed: Duration,
     /// Seeds with what did not hold.
     pub failures: Vec<(u64, String)>,
 }
@@ -104,7 +106,10 @@ pub fn explore(first: u64, bound: Bound, threads: usize, tell: impl Fn(u64, &str
             .collect();
         workers.into_iter().filter_map(|worker| worker.join().ok()).collect()
     });
-    parts.into_iter().fold(Explored::default(), Explored::and)
+    Explored {
+        elapsed: began.elapsed(),
+        ..parts.into_iter().fold(Explored::default(), Explored::and)
+    }
 }
 
 impl Explored {

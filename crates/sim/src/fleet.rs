@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use environment::channel::Notify;
 use environment::{Disk, Environment};
@@ -16,6 +17,7 @@ use seachange::running::{Over, Running};
 use store::log::Log;
 use store::state::Backend;
 
+use crate::oracles::complaints;
 use crate::world::{Birth, Dice, Farewell, Host, JournalBackend, Life, LifeId, NodeClock, SimDisk, SimNetwork, World};
 
 /// Where every node serves clients.
@@ -41,6 +43,8 @@ pub struct Shown {
     pub began: u64,
     /// Why its process has ended by itself, or that it was asked to.
     pub ended: Option<Ended>,
+    /// The last warning that the process has logged.
+    pub warning: Option<String>,
 }
 
 /// How a process has ended.
@@ -99,8 +103,12 @@ pub struct Machine {
     pub dark: bool,
     /// What its binary knows.
     level_max: Level,
+    /// How long compiling a module takes.
+    compile_time: Duration,
     /// Processes that it has had.
     pub lives: u64,
+    /// The reason for the last exit that was not requested.
+    last_exit: Option<String>,
     stop: Arc<Notify>,
     config: Config,
     dice: Dice,
@@ -191,7 +199,7 @@ impl Fleet {
         );
         let process = process(
             (machine.config.clone(), machine.level_max),
-            life.environment.clone(),
+            crate::world::with_compile_time(&life.environment, machine.compile_time),
             machine.shown.clone(),
             machine.stop.clone(),
         );
@@ -224,7 +232,9 @@ impl Fleet {
         };
         let Some(life) = machine.life.take() else { return };
         world.trace(format_args!("end {number} {farewell:?}"));
-        life.end();
+        // An interrupted sync fails, but a real process would not live to log that.
+        complaints::ignoring(|| life.end());
+        machine.last_exit = machine.stopped_by_itself().or(machine.last_exit.take());
         network.end_life(life.id, farewell);
         machine.disk.end_life();
         let shown = std::mem::take(&mut *machine.shown.lock());
@@ -235,6 +245,11 @@ impl Fleet {
     /// The highest level that a node's binary knows, from its next start on.
     pub fn set_binary(&mut self, number: Number, level_max: Level) -> Option<()> {
         self.machine_mut(number).map(|machine| machine.level_max = level_max)
+    }
+
+    /// Sets how long compiling a module takes, from the node's next start on.
+    pub fn set_compile_time(&mut self, number: Number, time: Duration) -> Option<()> {
+        self.machine_mut(number).map(|machine| machine.compile_time = time)
     }
 
     /// Asks a node's process to stop, as with SIGTERM.
@@ -330,7 +345,9 @@ impl Machine {
             shown: Arc::default(),
             dark: false,
             level_max: LEVEL_MAX,
+            compile_time: Duration::ZERO,
             lives: 0,
+            last_exit: None,
             stop: Arc::new(Notify::new()),
             config,
             dice: dice.split(2),
@@ -351,6 +368,20 @@ impl Machine {
             Some(Ended::ByItself(reason) | Ended::Removed(reason)) => Some(reason.clone()),
             Some(Ended::Asked) | None => None,
         }
+    }
+
+    /// Explains, in the node's own words, why it does not serve.
+    #[must_use]
+    pub fn why_not_serving(&self) -> String {
+        let state = if self.life.is_some() {
+            "it is starting"
+        } else {
+            "it is not running"
+        };
+        let warning = self.shown.lock().warning.clone();
+        let warning = warning.map(|text| format!(", last warning: {text}"));
+        let exit = self.last_exit.as_ref().map(|text| format!(", last exit: {text}"));
+        format!("{state}{}{}", warning.unwrap_or_default(), exit.unwrap_or_default())
     }
 
     /// Whether the cluster goes on without it.

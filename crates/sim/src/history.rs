@@ -35,6 +35,10 @@ pub struct History {
     pub acknowledged_at: Nanos,
     /// Commands that were acknowledged.
     pub acknowledged: u64,
+    /// The highest log index of an acknowledged command.
+    pub written: u64,
+    /// A read that missed an acknowledged command, until the run reports it.
+    pub stale_read: Option<String>,
     /// Requests that failed, by what they said.
     pub errors: BTreeMap<String, u64>,
 }
@@ -82,6 +86,19 @@ impl History {
     pub fn acknowledge(&mut self, now: Nanos) {
         self.acknowledged_at = now;
         self.acknowledged += 1;
+    }
+
+    /// Records the log index of an acknowledged command.
+    pub fn note_write(&mut self, index: u64) {
+        self.written = self.written.max(index);
+    }
+
+    /// Records the index of a linearizable read. `floor` is the value of [`History::written`] when the read began.
+    pub fn note_read(&mut self, floor: u64, index: u64) {
+        if index < floor {
+            let what = format!("a read returned index {index}, but entry {floor} was acknowledged before it began");
+            self.stale_read.get_or_insert(what);
+        }
     }
 
     /// A request failed.

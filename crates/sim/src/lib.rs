@@ -4,6 +4,7 @@
 //! A seed gives a plan ([`plan`]), a plan gives a run ([`run`]), and the same plan gives the same run, byte for byte.
 //! Nothing of ours depends on this crate, and no node knows that it is simulated.
 
+pub mod burst;
 pub mod clients;
 pub mod explore;
 pub mod fleet;

@@ -141,8 +141,9 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
     };
     let explored = explore(arguments.first, bound, arguments.threads, told);
     println!(
-        "{} seeds, {:.0} simulated seconds, {} commands acknowledged, {} failures",
+        "{} seeds, {:.0} seeds per minute, {:.0} simulated seconds, {} commands acknowledged, {} failures",
         explored.seeds,
+        explored.seeds as f64 * 60.0 / explored.elapsed.as_secs_f64(),
         explored.simulated_seconds,
         explored.acknowledged,
         explored.failures.len()

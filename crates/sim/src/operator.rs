@@ -1,5 +1,6 @@
 //! The operator: what a person would do to the cluster, by the public API, from a machine of their own.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use client::wire::{
@@ -8,7 +9,8 @@ use client::wire::{
 };
 use client::{Admin, Client, Error, Options};
 use environment::Environment;
-use machine::Digest;
+use host::Registry;
+use machine::{Code, Digest};
 use seachange::demo::ledger::{Open, ledger_1, ledger_2};
 use seachange::package::{Package, PackagedCode, PlanOptions};
 
@@ -53,6 +55,40 @@ pub enum Step {
 /// # Errors
 /// There is none of that name and number.
 pub fn package(application: &str, version: u32) -> anyhow::Result<Package> {
+    let package = load(application, version)?;
+    keep_compiled(&package)?;
+    Ok(package)
+}
+
+/// Keeps a package's module compiled for as long as the simulator runs.
+///
+/// All nodes in a process share a compiled module while one of them holds it. Otherwise every seed would compile it again.
+///
+/// # Errors
+/// The module does not compile.
+pub fn keep_compiled(package: &Package) -> anyhow::Result<()> {
+    static KEPT: LazyLock<Registry> = LazyLock::new(|| Registry::new(Vec::new()));
+    if let PackagedCode::Module(bytes) = &package.code {
+        let code = Code::Wasm {
+            module: Digest::of(bytes),
+            meter: KEPT.meter(),
+        };
+        // A module is identified by its digest alone.
+        let manifest = machine::Manifest {
+            application: String::new(),
+            version: machine::Version(1),
+            about: String::new(),
+            commands: Vec::new(),
+            queries: Vec::new(),
+            tables: Vec::new(),
+            streams: Vec::new(),
+        };
+        KEPT.prepare(&manifest, &code, Some(bytes))?;
+    }
+    Ok(())
+}
+
+fn load(application: &str, version: u32) -> anyhow::Result<Package> {
     match (application, version) {
         ("ledger", 1) => ledger_1(),
         ("ledger", 2) => ledger_2(),

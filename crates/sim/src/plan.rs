@@ -3,6 +3,8 @@
 //! Each seed picks some kinds of trouble and leaves the others out, since too many at once hide each other ("swarm
 //! testing", Groce and others, 2012). All that is drawn becomes a script, which says everything by itself.
 
+mod episodes;
+mod recoveries;
 mod takeovers;
 mod trouble;
 
@@ -16,7 +18,10 @@ use trouble::Trouble;
 /// The script of a seed.
 #[must_use]
 pub fn plan(seed: u64) -> Script {
-    takeovers::plan(seed).unwrap_or_else(|| of_one_cluster(seed))
+    takeovers::plan(seed)
+        .or_else(|| recoveries::plan(seed))
+        .or_else(|| episodes::plan(seed))
+        .unwrap_or_else(|| of_one_cluster(seed))
 }
 
 fn of_one_cluster(seed: u64) -> Script {
@@ -31,7 +36,7 @@ fn of_one_cluster(seed: u64) -> Script {
     let mut plan = Plan {
         nodes,
         victims: victims(&mut dice, nodes),
-        length: dice.between(8, 45) * SECOND,
+        length: length(&mut dice),
         acts: Vec::new(),
         dice,
     };
@@ -48,9 +53,15 @@ fn of_one_cluster(seed: u64) -> Script {
     plan.into_script(seed, (nodes, 0), level)
 }
 
+/// Most runs are short: several short runs try more combinations of faults than one long run.
+fn length(dice: &mut Dice) -> Nanos {
+    let seconds_max = if dice.per_mille(100) { 45 } else { 12 };
+    dice.between(4, seconds_max) * SECOND
+}
+
 fn sizes(dice: &mut Dice) -> Sizes {
     Sizes {
-        log_segment_bytes: [256 << 10, 1 << 20, 4 << 20][dice.index(3)],
+        log_segment_bytes: [16 << 10, 64 << 10, 256 << 10, 1 << 20][dice.index(4)],
         snapshot_log_bytes: [4 << 10, 32 << 10, 256 << 10][dice.index(3)],
         log_keep_entries: [0, 20, 500][dice.index(3)],
         scan_seconds: [5, 20, 600][dice.index(3)],
@@ -81,14 +92,20 @@ impl Plan {
         let Plan { mut acts, mut dice, .. } = self;
         acts.sort_by_key(|(at, _)| *at);
         let sizes = sizes(&mut dice);
+        // Dozens of clients rest longer, which keeps the cost of a run about the same.
+        let (clients, rest_ms) = if dice.per_mille(150) {
+            (dice.between(12, 48), [400, 1500][dice.index(2)])
+        } else {
+            (dice.between(1, 5), [20, 100, 400, 400][dice.index(4)])
+        };
         Script {
             comments: Vec::new(),
             seed,
             nodes,
             beside,
             level,
-            clients: dice.between(1, 5),
-            rest_ms: [20, 100, 400][dice.index(3)],
+            clients,
+            rest_ms,
             workloads: crate::workloads::draw(seed, beside > 0),
             sizes,
             statements: acts.into_iter().map(|(at, act)| Statement::At(at, act)).collect(),
@@ -96,10 +113,11 @@ impl Plan {
     }
 
     fn draw(&mut self, kinds: &[Trouble]) {
-        let picked = kinds.iter().copied().filter(|_| self.dice.per_mille(300));
+        let share = [100, 300, 300, 700][self.dice.index(4)];
+        let picked = kinds.iter().copied().filter(|_| self.dice.per_mille(share));
         let picked: Vec<Trouble> = picked.collect();
         // Between two troubles, on the average.
-        let gap = [300, 1000, 4000][self.dice.index(3)] * MILLISECOND;
+        let gap = [100, 300, 1000, 2000][self.dice.index(4)] * MILLISECOND;
         let mut at = 0;
         while at < self.length {
             at += self.dice.between(gap / 10, 2 * gap);
@@ -117,7 +135,7 @@ impl Plan {
             let picked = Trouble::CHANGES[self.dice.index(Trouble::CHANGES.len())];
             let mut at = 0;
             while at < self.length {
-                at += self.dice.between(SECOND, 15 * SECOND);
+                at += self.dice.between(SECOND, self.length / 2);
                 self.add(picked, at);
             }
         }
@@ -137,7 +155,8 @@ impl Plan {
     /// first binaries know.
     fn draw_levels(&mut self, seed: u64) -> Option<u16> {
         let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "levels"));
-        let older = self.dice.per_mille(250).then_some(LEVEL_MAX.0 - 1);
+        let older = u16::try_from(self.dice.between(1, u64::from(LEVEL_MAX.0) - 1)).ok();
+        let older = older.filter(|_| self.dice.per_mille(250));
         if older.is_some() {
             for number in 1..=self.nodes {
                 let at = self.dice.below(self.length / 2);
@@ -158,7 +177,7 @@ impl Plan {
         if self.dice.per_mille(350) {
             let mut at = 0;
             while at < self.length {
-                at += self.dice.between(SECOND, 12 * SECOND);
+                at += self.dice.between(SECOND, self.length / 2);
                 let (who, end) = (Who::Node(self.node()), at + self.while_it_lasts());
                 match self.dice.below(5) {
                     0 => self.push(at, Act::Lead(who)),
@@ -252,12 +271,12 @@ impl Plan {
         1 + Number::try_from(self.dice.below(self.nodes.into())).unwrap_or(0)
     }
 
-    /// How long a trouble lasts: mostly short, sometimes long.
+    /// Draws the duration of a fault: mostly short, and in long runs sometimes longer than any timeout.
     fn while_it_lasts(&mut self) -> Nanos {
         match self.dice.below(4) {
             0 => self.dice.between(5, 300) * MILLISECOND,
             1 | 2 => self.dice.between(300, 3000) * MILLISECOND,
-            _ => self.dice.between(3000, 25_000) * MILLISECOND,
+            _ => self.dice.between(3000, (self.length / MILLISECOND).min(25_000)) * MILLISECOND,
         }
     }
 }

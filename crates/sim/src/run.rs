@@ -2,11 +2,15 @@
 
 mod acts;
 mod beside;
+mod checks;
 mod followed;
 mod members;
+mod milestones;
+mod recovery;
 mod replayed;
 mod rest;
 mod shows;
+mod triggers;
 mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +21,17 @@ use std::time::Duration;
 use machine::{LEVEL_MAX, Level};
 use parking_lot::Mutex;
 
-use crate::clients::{Sender, Shared};
+use crate::clients::{REGISTERS_MIN, Sender, Shared};
 use crate::fleet::{FIRST, Fleet, HTTP_PORT, Number, outsider};
 use crate::follower::Copied;
 use crate::operator::Operator;
+use crate::oracles::durability::Durability;
+use crate::oracles::sessions::IssuedSessions;
+use crate::oracles::staleness::Staleness;
 use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, complaints};
 use crate::reader::{self, Consumed};
-use crate::script::{Act, Script, Statement};
+use crate::script::{Act, Event, Script, Statement};
 use crate::workloads::{Workload, Workloads};
 use crate::world::{Dice, Host, Life, Nanos, SECOND, SimNetwork, Step, Trace, World};
 
@@ -34,6 +41,8 @@ const OPERATOR: Host = Host(100);
 const READER: Host = Host(99);
 /// Where somebody sits who copies a table.
 const FOLLOWER: Host = Host(98);
+/// The machine of the clients of bursts.
+const BURST: Host = Host(250);
 /// For setting the cluster up.
 const SET_UP_MAX: Nanos = 60 * SECOND;
 /// For a condition that a script waits for.
@@ -81,10 +90,22 @@ struct Run {
     consumed: Arc<Mutex<Consumed>>,
     /// What somebody has copied of a table, if anybody does.
     copied: Option<Arc<Mutex<Copied>>>,
+    /// The session ids that were issued since `open-sessions`.
+    sessions: Arc<Mutex<IssuedSessions>>,
     /// Where outsiders look for the cluster.
     addresses: Vec<String>,
     /// What was seen of each cluster, by its founder.
     watches: BTreeMap<Number, Watch>,
+    staleness: Staleness,
+    durability: Durability,
+    damage: checks::Damage,
+    triggers: triggers::Triggers,
+    /// The process of the clients of bursts, and their random numbers.
+    bursts: (Life, Dice),
+    /// The last index in each node's copy of its disk.
+    copies: BTreeMap<Number, machine::Index>,
+    /// Acknowledged commands as of the last check.
+    acknowledged: u64,
     /// When the cluster was set up.
     began: Nanos,
     /// As of when elections were shown last.
@@ -155,8 +176,11 @@ impl Run {
             history: Mutex::default(),
             stop: false.into(),
             addresses: fleet.addresses(FIRST),
+            registers: script.clients.max(REGISTERS_MIN),
         });
         let addresses = known_addresses(script, &fleet);
+        let dice = Dice::new(script.seed, "bursts");
+        let bursts = (outsider(&world, &network, &dice, BURST), dice);
         Ok(Run {
             world,
             network,
@@ -169,8 +193,16 @@ impl Run {
             workloads: Workloads::default(),
             consumed: Arc::default(),
             copied: None,
+            sessions: Arc::default(),
             addresses,
             watches: BTreeMap::new(),
+            staleness: Staleness::default(),
+            durability: Durability::default(),
+            damage: checks::Damage::default(),
+            triggers: triggers::Triggers::default(),
+            bursts,
+            copies: BTreeMap::new(),
+            acknowledged: 0,
             began: 0,
             term_shown: machine::Term::default(),
             excused: BTreeSet::new(),
@@ -196,6 +228,7 @@ impl Run {
                 }
                 Statement::Now(act) => self.act(&act),
                 Statement::Wait(time) => self.advance(self.world.now() + time)?,
+                Statement::Await(event, limit) => self.await_event(event, limit)?,
                 Statement::Until(condition) => {
                     let met = self.until(UNTIL_MAX, |run| run.is_met(&condition))?;
                     if !met {
@@ -301,19 +334,16 @@ impl Run {
     /// One step; false when there is none before `end`.
     fn step(&mut self, end: Nanos) -> Result<bool, Finding> {
         let due = self.to_start.iter().map(|(at, _)| *at).min().unwrap_or(Nanos::MAX);
-        let stepped = self.world.step(end.min(due));
+        let stepped = self.world.step(end.min(due).min(self.triggers.due()));
         if due <= self.world.now() {
             self.start_due();
         }
         self.check_panics()?;
-        match stepped {
-            Step::Nothing => Ok(self.world.now() < end),
-            Step::Other => Ok(true),
-            Step::Ran(life, name) => {
-                self.after(life, name)?;
-                Ok(true)
-            }
+        if let Step::Ran(life, name) = stepped {
+            self.after(life, name)?;
         }
+        self.run_due_acts();
+        Ok(stepped != Step::Nothing || self.world.now() < end)
     }
 
     fn start_due(&mut self) {
@@ -335,26 +365,21 @@ impl Run {
 
     /// Looks at the node that has just done something.
     fn after(&mut self, life: crate::world::LifeId, name: &'static str) -> Result<(), Finding> {
+        self.check_messages()?;
+        self.check_complaints(life)?;
         if let Some(number) = self.fleet.reap(life) {
+            self.triggers.fire(Event::Exit, || Some(number));
             return self.ended(number);
         }
-        // These alone change what is looked at.
-        if matches!(name, "applier" | "raft" | "process")
-            && let Some(machine) = self.fleet.of_life(life)
-        {
-            self.watches.entry(machine.founder).or_default().look(machine)?;
+        // Other tasks change nothing that these check.
+        match name {
+            "applier" | "raft" | "process" => self.check_node(life)?,
+            "sessions" => self.sessions.lock().check()?,
+            "client" => self.check_client()?,
+            _ => {}
         }
-        self.check_complaints()?;
         self.workloads.check()?;
         self.check_progress()
-    }
-
-    fn check_complaints(&self) -> Result<(), Finding> {
-        let mut complaints = complaints::take().into_iter();
-        match complaints.find(|complaint| !self.is_of_poison(complaint)) {
-            Some(complaint) if self.excused.is_empty() => Err(("no complaint without a cause", complaint)),
-            Some(_) | None => Ok(()),
-        }
     }
 
     /// Whether a node had to say or do that because of a command at which the program fails.
@@ -388,7 +413,7 @@ impl Run {
         let asked_in_vain = |reason: &String| reason.starts_with("could not join the cluster");
         let expected = |reason: &String| asked_in_vain(reason) || self.is_of_poison(reason);
         if let Some(reason) = reason.as_ref().filter(|reason| !expected(reason))
-            && !self.excused.contains(&number)
+            && !self.is_exit_excused(number, reason)
         {
             return Err(("nodes go on", format!("node {number} stopped by itself: {reason}")));
         }
@@ -411,6 +436,7 @@ impl Run {
             life.end();
         }
         self.outside.end();
+        self.bursts.0.end();
         let report = Report {
             violation,
             script,

@@ -16,10 +16,12 @@
 //! Above the line stands what the cluster is, below it what happens. What a `show` printed is recorded under it, indented.
 
 mod act;
+mod event;
 mod read;
 mod write;
 
 pub use act::{Act, Area, Port, Who};
+pub use event::Event;
 pub use read::Error;
 
 use crate::fleet::{Number, Sizes};
@@ -62,6 +64,8 @@ pub enum Statement {
     Wait(Nanos),
     /// Waits for something, for a limited time.
     Until(Condition),
+    /// Waits for the next such event. The script continues after the time limit if there is none.
+    Await(Event, Nanos),
     /// Prints something, and compares it with what is recorded.
     Show(Topic, Vec<String>),
     /// A comment.

@@ -14,9 +14,15 @@ use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Registry};
 
+/// Part of the Raft library's warning that a follower has lost entries that it had acknowledged.
+pub const LOG_REVERTED: &str = "follower log is reverted";
+/// The module that logs that warning.
+const LOG_REVERTED_TARGET: &str = "openraft::progress::entry::update";
+
 thread_local! {
     /// Of the run on this thread: a run never leaves its own.
     static MADE: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static WARNING: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Begins to listen, once for the process, and shows on stderr what `shown` names of the nodes' logs.
@@ -28,7 +34,7 @@ pub fn listen(shown: &str) {
             .with_timer(Simulated);
         let log = Registry::default()
             .with(lines.with_filter(EnvFilter::new(shown)))
-            .with(Listener.with_filter(filter_fn(is_complaint)));
+            .with(Listener.with_filter(filter_fn(is_of_interest).with_max_level_hint(Level::WARN)));
         tracing::subscriber::set_global_default(log).ok();
     });
 }
@@ -49,11 +55,24 @@ pub fn take() -> Vec<String> {
     MADE.take()
 }
 
+/// Returns the last warning that a node logged on this thread since the last call.
+#[must_use]
+pub fn take_warning() -> Option<String> {
+    WARNING.take()
+}
+
+/// Discards the errors that `work` logs.
+pub fn ignoring(work: impl FnOnce()) {
+    let before = MADE.take();
+    work();
+    MADE.set(before);
+}
+
 /// The Raft crate and the state store have errors of their own, which ours judge.
-fn is_complaint(metadata: &Metadata<'_>) -> bool {
+fn is_of_interest(metadata: &Metadata<'_>) -> bool {
     let ours = ["node", "store", "edge", "seachange", "host"];
     let crate_name = metadata.target().split("::").next().unwrap_or_default();
-    *metadata.level() == Level::ERROR && ours.contains(&crate_name)
+    *metadata.level() <= Level::WARN && (ours.contains(&crate_name) || metadata.target() == LOG_REVERTED_TARGET)
 }
 
 struct Listener;
@@ -62,7 +81,11 @@ impl<S: Subscriber> Layer<S> for Listener {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let mut text = Text(String::new());
         event.record(&mut text);
-        MADE.with_borrow_mut(|made| made.push(text.0));
+        if *event.metadata().level() == Level::ERROR || text.0.contains(LOG_REVERTED) {
+            MADE.with_borrow_mut(|made| made.push(text.0));
+        } else {
+            WARNING.set(Some(text.0));
+        }
     }
 }
 
@@ -91,5 +114,6 @@ mod tests {
         tracing::error!(target: "openraft::core", "not ours");
         assert_eq!(take(), ["damaged, reason=\"a bit\""]);
         assert_eq!(take(), [""; 0]);
+        assert_eq!(take_warning().as_deref(), Some("nothing bad"));
     }
 }

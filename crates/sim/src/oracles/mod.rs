@@ -1,8 +1,12 @@
 //! What must hold in every run, whatever happens. Each oracle has a name, under which it reports.
 
 pub mod complaints;
+pub mod durability;
+pub mod durable_log;
 pub mod ending;
 pub mod linearizable;
+pub mod sessions;
+pub mod staleness;
 pub mod watch;
 
 use std::fmt;

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use ::machine::codec::{Codec, Reader};
 use ::machine::{Index, Role, StateDigest, Status, Term};
 use store::log::{Log, Record};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::durability::{Commit, Voters};
 use crate::fleet::{Machine, Number};
 use crate::world::LifeId;
 
 /// Bytes of the log that are read at once.
 const READ_BYTES: usize = 1 << 20;
+/// The kind of log record that holds a Raft configuration.
+const KIND_MEMBERSHIP: u8 = 2;
 
 /// What was seen of one process so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,7 +33,20 @@ pub struct Watch {
     leaders: BTreeMap<Term, Number>,
     /// Term and hash of each committed entry.
     log: BTreeMap<Index, (Term, u64, Number)>,
+    /// The last committed configuration, with its index.
+    voters: (Index, Voters),
     seen: BTreeMap<Number, Seen>,
+}
+
+/// The changes that one look at a node has revealed.
+#[derive(Debug, Default)]
+pub struct News {
+    /// The node has begun to serve.
+    pub started: bool,
+    /// The node has become leader.
+    pub elected: bool,
+    /// The last committed entry, if no node has shown it before.
+    pub commit: Option<Commit>,
 }
 
 /// The name of an oracle, and what it saw.
@@ -40,18 +57,19 @@ impl Watch {
     ///
     /// # Errors
     /// What does not hold.
-    pub fn look(&mut self, machine: &Machine) -> Result<(), Finding> {
+    pub fn look(&mut self, machine: &Machine) -> Result<News, Finding> {
         let (cluster, log, began) = {
             let shown = machine.shown.lock();
             let (Some(cluster), Some(log)) = (shown.cluster.clone(), shown.log.clone()) else {
-                return Ok(());
+                return Ok(News::default());
             };
             (cluster, log, shown.began)
         };
         let number = machine.number;
         let life = machine.life.as_ref().map(|life| life.id);
         let seen = self.seen.entry(number).or_default();
-        if (seen.life, seen.began) != (life, began) {
+        let started = (seen.life, seen.began) != (life, began);
+        if started {
             *seen = Seen {
                 life,
                 began,
@@ -60,6 +78,7 @@ impl Watch {
         }
         let before = *seen;
         let status = cluster.status();
+        let (terms, committed) = (self.leaders.len(), self.committed());
         self.check_leader(number, &status)?;
         if status.applied != before.applied {
             self.check_digest(number, &before, &status)?;
@@ -69,7 +88,22 @@ impl Watch {
             seen.applied = status.applied;
             seen.compared = compared;
         }
-        Ok(())
+        Ok(News {
+            started,
+            elected: self.leaders.len() > terms,
+            commit: (self.committed() > committed).then(|| self.last_commit(&log)),
+        })
+    }
+
+    /// A leader uses a configuration as soon as it appends it, so those after the entry may have committed it too.
+    fn last_commit(&self, log: &Log) -> Commit {
+        let entry = self.log.last_key_value().map(|(index, (term, ..))| (*index, *term));
+        let entry = entry.unwrap_or_default();
+        let end = log.last().unwrap_or_default().0.next();
+        let later = log.read(entry.0.next(), end, usize::MAX).unwrap_or_default();
+        let mut configurations = vec![self.voters.1.clone()];
+        configurations.extend(later.iter().filter_map(voters_of));
+        Commit { entry, configurations }
     }
 
     /// Election safety: a term has one leader at most (Raft, figure 3).
@@ -101,7 +135,8 @@ impl Watch {
 
     /// A committed entry is the same everywhere, and for ever (Raft, figure 3: log matching and leader completeness).
     fn compare_log(&mut self, number: Number, from: Index, status: &Status, log: &Log) -> Result<Index, Finding> {
-        let last = log.last().map_or(Index(0), |(last, _)| last).min(status.committed);
+        let committed = status.committed.max(status.applied);
+        let last = log.last().map_or(Index(0), |(last, _)| last).min(committed);
         let mut next = from.next().max(log.first());
         while next <= last {
             // What cannot be read is the node's own affair: it says so itself.
@@ -129,6 +164,9 @@ impl Watch {
             );
             return Err(("committed entries stay", what));
         }
+        if let Some(voters) = voters_of(record).filter(|_| record.index > self.voters.0) {
+            self.voters = (record.index, voters);
+        }
         Ok(())
     }
 
@@ -137,4 +175,9 @@ impl Watch {
     pub fn committed(&self) -> Index {
         self.log.keys().next_back().copied().unwrap_or_default()
     }
+}
+
+fn voters_of(record: &Record) -> Option<Voters> {
+    let payload = (record.kind == KIND_MEMBERSHIP).then_some(&record.payload)?;
+    Voters::decode(&mut Reader::new(payload)).ok()
 }

@@ -4,8 +4,8 @@ use machine::LEVEL_MAX;
 
 use super::Plan;
 use crate::fleet::Number;
-use crate::script::{Act, Area, Port, Who};
-use crate::world::{MILLISECOND, Nanos, SECOND};
+use crate::script::{Act, Area, Event, Port, Who};
+use crate::world::{Dice, FileKind, MILLISECOND, Nanos, SECOND};
 
 /// A kind of trouble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,9 +25,14 @@ pub enum Trouble {
     Flap,
     Lossy,
     Latency,
+    Delay,
+    Withhold,
     Hang,
     Repeat,
     DiskSlow,
+    Stall,
+    CrashOnEvent,
+    Burst,
     DiskFull,
     SyncFails,
     Flip,
@@ -44,7 +49,7 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    pub const ALL: [Trouble; 27] = [
+    pub const ALL: [Trouble; 32] = [
         Trouble::Kill,
         Trouble::KillLeader,
         Trouble::Power,
@@ -60,9 +65,14 @@ impl Trouble {
         Trouble::Flap,
         Trouble::Lossy,
         Trouble::Latency,
+        Trouble::Delay,
+        Trouble::Withhold,
         Trouble::Hang,
         Trouble::Repeat,
         Trouble::DiskSlow,
+        Trouble::Stall,
+        Trouble::CrashOnEvent,
+        Trouble::Burst,
         Trouble::DiskFull,
         Trouble::SyncFails,
         Trouble::Flip,
@@ -102,10 +112,7 @@ impl Plan {
             }
             Trouble::Power => self.between(at, Act::Power(who), end, Act::Start(who)),
             Trouble::PowerEverywhere => self.darken(at, end),
-            Trouble::Die => {
-                let operations = self.dice.between(1, 120);
-                self.push(at, Act::Die(who, operations));
-            }
+            Trouble::Die => self.push_drawn(at, |dice| Act::Die(who, dice.between(1, 120))),
             Trouble::Stop => self.between(at, Act::Stop(who), end + 2 * SECOND, Act::Start(who)),
             Trouble::Pause => self.between(at, Act::Pause(who), end, Act::Resume(who)),
             Trouble::Slow => {
@@ -127,11 +134,14 @@ impl Plan {
             Trouble::Lossy | Trouble::Latency => self.disturb(trouble == Trouble::Lossy, at, end, one, other),
             Trouble::Hang => self.push(at, Act::Hang(who, Who::Node(other))),
             Trouble::Repeat => {
-                let port = if self.dice.flip() { Port::Peers } else { Port::Clients };
-                self.push(at, Act::Repeat(who, port));
+                self.push_drawn(at, |dice| Act::Repeat(who, [Port::Peers, Port::Clients][dice.index(2)]))
             }
+            Trouble::Delay | Trouble::Withhold => self.hold_back(trouble, at, end, one, other),
+            Trouble::Stall => self.push_drawn(at, |dice| stall(dice, who)),
+            Trouble::CrashOnEvent => self.crash_on_event(at, end),
+            Trouble::Burst => self.push_drawn(at, burst),
             Trouble::DiskSlow => {
-                let times = [10, 100, 1000][self.dice.index(3)];
+                let times = [10, 100, 1000, 5000][self.dice.index(4)];
                 self.between(at, Act::DiskSlow(who, times), end, Act::DiskSound(who));
             }
             Trouble::DiskFull => self.fill_disk(at, end, who),
@@ -143,14 +153,7 @@ impl Plan {
             }
             Trouble::Upgrade => self.upgrade(at, end),
             Trouble::Broken => self.between(at, Act::Upgrade(ledger(), 3, false), end, Act::Revert(ledger())),
-            Trouble::Look => {
-                let look = if self.dice.flip() {
-                    Act::Snapshot(who)
-                } else {
-                    Act::Verify(who)
-                };
-                self.push(at, look);
-            }
+            Trouble::Look => self.push_drawn(at, |dice| [Act::Snapshot, Act::Verify][dice.index(2)](who)),
             Trouble::Trim => self.push(at, Act::Trim),
             Trouble::Join => self.push(at, Act::Join),
             Trouble::Rehearse => self.rehearse(at, end),
@@ -165,6 +168,36 @@ impl Plan {
     fn between(&mut self, at: Nanos, begins: Act, end: Nanos, ends: Act) {
         self.push(at, begins);
         self.push(end, ends);
+    }
+
+    fn push_drawn(&mut self, at: Nanos, draw: impl FnOnce(&mut Dice) -> Act) {
+        let act = draw(&mut self.dice);
+        self.push(at, act);
+    }
+
+    /// Delays or withholds messages in one direction of a link.
+    fn hold_back(&mut self, trouble: Trouble, at: Nanos, end: Nanos, from: Number, to: Number) {
+        let (from, to) = (Who::Node(from), Who::Node(to));
+        let ms = [30, 300, 1500, 4000][self.dice.index(4)];
+        let act = if trouble == Trouble::Withhold {
+            Act::Withhold(from, to)
+        } else if self.dice.flip() {
+            Act::Delay(from, to, ms)
+        } else {
+            Act::DelayAcks(from, to, ms)
+        };
+        self.between(at, act, end, Act::Mend(from, to));
+    }
+
+    /// Crashes the node of the next such event, at once or when its message has just arrived.
+    fn crash_on_event(&mut self, at: Nanos, end: Nanos) {
+        let event = Event::CONSENSUS[self.dice.index(Event::CONSENSUS.len())];
+        let crash = [Act::Power, Act::Kill][self.dice.index(2)](Who::That);
+        let delay = self.dice.below(3) * MILLISECOND;
+        let down = (end - at) / MILLISECOND * MILLISECOND;
+        for (after, act) in [(delay, crash), (delay + down, Act::Start(Who::That))] {
+            self.push(at, Act::On(event, Box::new(Act::After(after, Box::new(act)))));
+        }
     }
 
     /// Ends a node's process, one way or the other, and starts the newest binary.
@@ -292,6 +325,21 @@ impl Plan {
         };
         let version = [2, 4, 5][usize::try_from(self.dice.below(3)).unwrap_or_default()];
         self.between(at, Act::Upgrade(ledger(), version, finalize), end, next);
+    }
+}
+
+fn stall(dice: &mut Dice, who: Who) -> Act {
+    let any = FileKind::ALL[dice.index(FileKind::ALL.len())];
+    let kind = if dice.flip() { FileKind::Log } else { any };
+    let ms_max = [500, 2000, 8000][dice.index(3)];
+    Act::Stall(who, kind, dice.between(100, ms_max))
+}
+
+fn burst(dice: &mut Dice) -> Act {
+    Act::Burst {
+        clients: dice.between(4, 36),
+        ms: dice.between(1, 600),
+        value_bytes_max: [20, 20, 4000][dice.index(3)],
     }
 }
 

@@ -11,6 +11,7 @@ use node::order_rebuild;
 use seachange::package::PlanOptions;
 
 use super::Run;
+use crate::burst::BurstClient;
 use crate::fleet::{FIRST, HTTP_PORT, Number, PEER_PORT, data};
 use crate::operator::{self, Operator, Step};
 use crate::reader::TRANSFERS;
@@ -24,6 +25,8 @@ impl Run {
             Who::Node(number) => self.fleet.machine(number).map(|machine| machine.number),
             Who::Leader => self.fleet.leader(FIRST),
             Who::LeaderBeside => self.fleet.leader(self.beside()?),
+            Who::That => self.triggers.that,
+            Who::Marked(rank) => self.triggers.marked.get(usize::from(rank)).copied(),
             Who::Follower => {
                 let leader = self.fleet.leader(FIRST);
                 let runs = self.fleet.of_cluster(FIRST).filter(|machine| machine.life.is_some());
@@ -46,6 +49,16 @@ impl Run {
     /// None: the node that is meant is not there.
     fn done(&mut self, act: &Act) -> Option<()> {
         match act {
+            Act::After(delay, act) => self.schedule(*delay, act),
+            Act::Mark => self.mark(),
+            Act::Burst {
+                clients,
+                ms,
+                value_bytes_max,
+            } => self.burst(*clients, *ms, *value_bytes_max),
+            Act::Stall(who, kind, ms) => self.on_disk(*who, |disk| disk.stall(*kind, ms * MILLISECOND)),
+            Act::Delay(from, to, ms) => self.on_link(*from, *to, |link| link.latency = ms * MILLISECOND),
+            Act::DelayAcks(from, to, ms) => self.on_link(*from, *to, |link| link.ack_delay = ms * MILLISECOND),
             Act::Kill(who) => self.who(*who).map(|number| self.fleet.kill(number)),
             Act::Power(who) => self.who(*who).map(|number| self.fleet.lose_power(number)),
             Act::Start(who) => self.who(*who).map(|number| self.fleet.start(number)),
@@ -58,7 +71,7 @@ impl Run {
             Act::Die(who, operations) => self.on_unsound_disk(*who, |disk| disk.die_in(*operations)),
             Act::DiskFull(who, bytes) => self.on_unsound_disk(*who, |disk| disk.add_fault(DiskFault::Full(*bytes))),
             Act::SyncFails(who) => self.on_unsound_disk(*who, |disk| disk.add_fault(DiskFault::SyncFails)),
-            Act::Flip(who, area) => self.on_unsound_disk(*who, |disk| flip(disk, *area)),
+            Act::Flip(who, area) => self.flip(*who, *area),
             Act::Remove(who, area) => self.remove(*who, *area),
             Act::DiskSlow(who, times) => self.on_disk(*who, |disk| disk.add_fault(DiskFault::Slow(*times))),
             Act::DiskSound(who) => self.on_disk(*who, SimDisk::heal),
@@ -76,6 +89,16 @@ impl Run {
                 let number = self.who(*who)?;
                 (self.network.repeat(Host(number), port_of(*port)) > 0).then_some(())
             }
+            Act::On(event, act) => self.arm(*event, act),
+            Act::Restart(who, ms) => self.restart(*who, *ms),
+            Act::CompileTime(who, ms) => self.fleet.set_compile_time(self.who(*who)?, Duration::from_millis(*ms)),
+            operation => self.perform(operation),
+        }
+    }
+
+    /// Performs an act of the operator or of a client.
+    fn perform(&mut self, act: &Act) -> Option<()> {
+        match act {
             Act::Upgrade(name, version, _)
             | Act::UpgradeUnlessConfirmed(name, version, _)
             | Act::UpgradeOnceRehearsed(name, version, _) => self.upgrade(name, *version, options(act)),
@@ -104,14 +127,18 @@ impl Run {
             | Act::Wipe(_)
             | Act::Copy(_)
             | Act::PutBack(_)
+            | Act::PutBackIfDetectable(_)
             | Act::Recover(_)
             | Act::RecoverWithout(_) => self.change_members(act),
+            Act::RecoverFounder => self.recover_founder(),
+            Act::OpenSessions => self.open_sessions(),
             Act::Join => self.fleet.add(false).map(|number| self.fleet.start(number)),
             Act::Follow => self.fleet.add(true).map(|number| self.fleet.start(number)),
             Act::Heal => {
                 self.heal();
                 Some(())
             }
+            other => unreachable!("{other} has no implementation"),
         }
     }
 
@@ -130,6 +157,35 @@ impl Run {
         let number = self.who(who)?;
         self.excused.insert(number);
         self.on_disk(Who::Node(number), change)
+    }
+
+    fn flip(&mut self, who: Who, area: Area) -> Option<()> {
+        let number = self.who(who)?;
+        self.excuse_damage(number, area);
+        let machine = self.fleet.machine(number)?;
+        if area == Area::Log {
+            self.durability.excuse_corruption(machine);
+        }
+        let flipped = machine.disk.flip_bit(directory(area));
+        tracing::info!("flipped {flipped:?}");
+        Some(())
+    }
+
+    fn burst(&mut self, clients: u64, ms: u64, value_bytes_max: u64) -> Option<()> {
+        let (life, dice) = &mut self.bursts;
+        let addresses = &self.shared.addresses;
+        for number in 0..usize::try_from(clients).ok()? {
+            let writes = (number / addresses.len()).is_multiple_of(2);
+            let client = BurstClient {
+                shared: self.shared.clone(),
+                address: addresses[number % addresses.len()].clone(),
+                value_bytes_max: writes.then_some(value_bytes_max),
+                until: self.world.now() + ms * MILLISECOND,
+                dice: dice.fork(),
+            };
+            life.environment.spawn("client", client.run(life.environment.clone()));
+        }
+        Some(())
     }
 
     fn on_link(&self, from: Who, to: Who, change: impl FnOnce(&mut Link)) -> Option<()> {
@@ -240,6 +296,7 @@ impl Run {
         let number = self.who(who)?;
         let machine = self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
         let disk = machine.offline_disk();
+        self.excuse_damage(number, area);
         let part = directory(area).trim_matches('/');
         let entries = disk.list(&data()).ok()?;
         let is_part = |path: &Path| {
@@ -249,8 +306,7 @@ impl Run {
         for entry in entries.iter().filter(|entry| entry.is_dir && is_part(&entry.path)) {
             disk.remove_dir_all(&entry.path).ok()?;
         }
-        self.excused.insert(number);
-        Some(())
+        disk.sync_dir(&data()).ok()
     }
 
     /// As `seachange rebuild` does, on a node that does not run.
@@ -259,6 +315,7 @@ impl Run {
             return;
         };
         let ordered = order_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
+        self.excuse_damage(number, Area::Log);
         self.world.trace(format_args!("rebuild {number} {ordered:?}"));
         tracing::info!("rebuild {number}: {ordered:?}");
     }
@@ -282,11 +339,6 @@ impl Run {
         }
         self.to_start.clear();
     }
-}
-
-fn flip(disk: &SimDisk, area: Area) {
-    let flipped = disk.flip_bit(directory(area));
-    tracing::info!("flipped {flipped:?}");
 }
 
 fn port_of(port: Port) -> u16 {

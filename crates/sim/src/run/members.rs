@@ -12,12 +12,12 @@ use store::format::identity;
 use store::state::{Backend, Error as BackendError};
 
 use super::Run;
-use crate::fleet::{Machine, Number, PEER_PORT, data, name};
-use crate::script::{Act, Who};
+use crate::fleet::{FIRST, Machine, Number, PEER_PORT, data, name};
+use crate::script::{Act, Area, Who};
 use crate::world::{Host, JournalBackend, Nanos, SECOND};
 
 /// How long a recovery may take.
-const RECOVERY_MAX: Nanos = 60 * SECOND;
+pub(super) const RECOVERY_MAX: Nanos = 60 * SECOND;
 
 impl Run {
     pub(super) fn change_members(&mut self, act: &Act) -> Option<()> {
@@ -32,11 +32,9 @@ impl Run {
             Act::Lead(who) => self.note(*who, MemberRequest { lead, drained: None }),
             Act::Drain(who) => self.note(*who, MemberRequest { lead: None, drained }),
             Act::Wipe(who) => self.wipe(*who),
-            Act::Copy(who) => self.off(*who).map(|machine| machine.disk.copy()),
-            Act::PutBack(who) => {
-                self.excused.insert(self.who(*who)?);
-                self.off(*who).map(|machine| machine.disk.put_back())
-            }
+            Act::Copy(who) => self.copy(*who),
+            Act::PutBack(who) => self.put_back(*who),
+            Act::PutBackIfDetectable(who) => self.put_back_if_detectable(*who),
             Act::Recover(who) => self.recover(self.who(*who)?),
             Act::RecoverWithout(nodes) => self.recover_without(nodes),
             _ => None,
@@ -79,12 +77,44 @@ impl Run {
     }
 
     /// The founder would found another cluster.
-    fn wipe(&mut self, who: Who) -> Option<()> {
+    pub(super) fn wipe(&mut self, who: Who) -> Option<()> {
         let number = self.who(who).filter(|number| *number > 1)?;
-        let machine = self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
-        machine.offline_disk().remove_dir_all(&data()).ok()?;
-        self.excused.insert(number);
+        let disk = self.off(who)?.offline_disk();
+        self.excuse_damage(number, Area::Log);
+        disk.remove_dir_all(&data()).ok()?;
         self.removed.remove(&number);
+        disk.sync_dir(data().parent()?).ok()
+    }
+
+    fn copy(&mut self, who: Who) -> Option<()> {
+        let machine = self.fleet.machine(self.off(who)?.number)?;
+        machine.disk.copy();
+        self.copies.insert(machine.number, self.durability.log(machine).last());
+        Some(())
+    }
+
+    fn put_back(&mut self, who: Who) -> Option<()> {
+        self.excuse_damage(self.off(who)?.number, Area::Log);
+        self.off(who).map(|machine| machine.disk.put_back())
+    }
+
+    /// An undetected copy may lose acknowledged commands, as docs/members.md says, so random plans must not start one.
+    fn put_back_if_detectable(&mut self, who: Who) -> Option<()> {
+        let number = self.who(who)?;
+        let leader = self.fleet.leader(FIRST).filter(|leader| *leader != number)?;
+        let (leader, own) = (
+            self.fleet.machine(leader)?.status()?,
+            self.fleet.machine(number)?.status()?,
+        );
+        let matched = leader.members.iter().find(|member| member.node == own.node)?.matched?;
+        // The copy may also hold entries that were not yet synced.
+        let copied = self.copies.get(&number)?.0 + node::limits::ENTRIES_IN_FLIGHT_MAX as u64;
+        if leader.term != own.term || matched.0 <= copied {
+            return None;
+        }
+        self.fleet.kill(number);
+        self.put_back(Who::Node(number))?;
+        self.fleet.start(number);
         Some(())
     }
 
@@ -117,7 +147,7 @@ impl Run {
         Some(())
     }
 
-    fn sites(&self, numbers: &[Number]) -> Vec<Site> {
+    pub(super) fn sites(&self, numbers: &[Number]) -> Vec<Site> {
         let machines = numbers.iter().filter_map(|number| self.fleet.machine(*number));
         let environment = |machine: &Machine| Environment {
             disk: machine.offline_disk(),
@@ -128,7 +158,7 @@ impl Run {
 }
 
 /// The data directory of a node that does not run.
-struct Site(Environment);
+pub(super) struct Site(Environment);
 
 impl Site {
     /// Whether its node has ever joined.
@@ -147,7 +177,7 @@ impl Site {
 }
 
 /// As `seachange recover` does, without all that are not there. None: nobody need be forced, or something acknowledged may be lost.
-async fn go_on(sites: Vec<Site>, loses: bool) -> anyhow::Result<()> {
+pub(super) async fn go_on(sites: Vec<Site>, loses: bool) -> anyhow::Result<()> {
     let mut survivors = Vec::new();
     for site in &sites {
         survivors.push(Survivor::from(site.collect().await.map_err(anyhow::Error::msg)?));

@@ -28,6 +28,7 @@ impl Run {
     /// Ends all faults, waits until everything works again, and looks at what is left.
     pub(super) fn come_to_rest(&mut self) -> Result<(), Finding> {
         self.resting = true;
+        self.triggers.cancel();
         self.heal();
         let before = self.shared.history.lock().acknowledged;
         let wanted = before + 3 * self.clients.len() as u64;
@@ -99,7 +100,7 @@ impl Run {
                     .map(|reason| format!(", parked: {reason}"))
                     .unwrap_or_default()
             ),
-            None => format!("node {} does not serve", machine.number),
+            None => format!("node {} does not serve ({})", machine.number, machine.why_not_serving()),
         };
         let all: Vec<String> = self.fleet.machines.iter().map(of).collect();
         all.join("; ")

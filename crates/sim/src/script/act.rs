@@ -1,6 +1,9 @@
 use std::fmt;
 
+use super::Event;
+use super::write::Seconds;
 use crate::fleet::Number;
+use crate::world::{FileKind, Nanos};
 
 /// One of the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +16,10 @@ pub enum Who {
     Follower,
     /// Whoever leads the other cluster then.
     LeaderBeside,
+    /// The node of the event that an `on` reacts to, or that the last `await` ended with.
+    That,
+    /// A node as of the last `mark`: 0 is the leader, and the other nodes follow in order.
+    Marked(Number),
 }
 
 /// A part of what lies on a node's disk.
@@ -66,6 +73,10 @@ pub enum Act {
     Lossy(Who, Who, u64),
     /// The way from one node to another takes up to so many milliseconds, each piece another time.
     Latency(Who, Who, u64),
+    /// Everything from one node to another arrives this many milliseconds late.
+    Delay(Who, Who, u64),
+    /// Only the responses on append streams from one node to another arrive this many milliseconds late.
+    DelayAcks(Who, Who, u64),
     /// A round trip between any two nodes takes so many milliseconds, or up to a fifth more, and one piece in a hundred is lost.
     Apart(u64),
     /// The connections that there are between two nodes hang; new ones work.
@@ -78,6 +89,8 @@ pub enum Act {
     DiskSlow(Who, u32),
     /// So many bytes are left on a disk.
     DiskFull(Who, u64),
+    /// No sync of one kind of file ends within this many milliseconds. The rest of the disk works.
+    Stall(Who, FileKind, u64),
     /// Syncs of a disk fail.
     SyncFails(Who),
     /// A disk is sound again.
@@ -146,6 +159,12 @@ pub enum Act {
     Copy(Who),
     /// That copy takes the place of what lies there now.
     PutBack(Who),
+    /// A follower restarts from that copy, but only if the leader knows it to hold more entries than the copy does.
+    PutBackIfDetectable(Who),
+    /// A process is killed, and started again after this many milliseconds.
+    Restart(Who, u64),
+    /// From the node's next start on, compiling a module takes this many milliseconds.
+    CompileTime(Who, u64),
     /// Nothing comes from one of the two clusters to the other.
     Part,
     /// The operator has the other cluster follow all that the first one has.
@@ -160,8 +179,27 @@ pub enum Act {
     Recover(Who),
     /// The operator stops every node, and lets the cluster go on without those, if a majority is gone with them and nothing is lost.
     RecoverWithout(Vec<Number>),
+    /// The operator stops every node, recovers from the founder even if it lags, and replaces the other nodes with empty ones.
+    RecoverFounder,
+    /// A client starts to open sessions continuously.
+    OpenSessions,
     /// Every fault ends, and every node runs.
     Heal,
+    /// Additional clients, each of which stays with one node. At each node, every second client writes and the rest read.
+    Burst {
+        /// The number of clients, which are spread over the nodes.
+        clients: u64,
+        /// The duration in milliseconds. Each client sends at least one request.
+        ms: u64,
+        /// The largest value that is written.
+        value_bytes_max: u64,
+    },
+    /// Records the current leader and the other nodes for [`Who::Marked`].
+    Mark,
+    /// Performs an act once, right after the next such event.
+    On(Event, Box<Act>),
+    /// Performs an act after a delay.
+    After(Nanos, Box<Act>),
 }
 
 impl fmt::Display for Who {
@@ -171,6 +209,9 @@ impl fmt::Display for Who {
             Who::Leader => formatter.write_str("leader"),
             Who::Follower => formatter.write_str("follower"),
             Who::LeaderBeside => formatter.write_str("leader-beside"),
+            Who::That => formatter.write_str("that"),
+            Who::Marked(0) => formatter.write_str("marked-leader"),
+            Who::Marked(rank) => write!(formatter, "marked-{rank}"),
         }
     }
 }
@@ -210,6 +251,17 @@ fn list(out: &mut fmt::Formatter<'_>, verb: &str, nodes: &[Number]) -> fmt::Resu
 impl fmt::Display for Act {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Act::After(time, act) => write!(out, "after {} {act}", Seconds(*time)),
+            Act::Mark => out.write_str("mark"),
+            Act::Burst {
+                clients,
+                ms,
+                value_bytes_max,
+            } => write!(out, "burst {clients} {ms} {value_bytes_max}"),
+            Act::Delay(from, to, ms) => write!(out, "delay {from} {to} {ms}"),
+            Act::DelayAcks(from, to, ms) => write!(out, "delay-acks {from} {to} {ms}"),
+            Act::Stall(who, kind, ms) => write!(out, "disk {who} stall {} {ms}", kind.name()),
+            Act::PutBackIfDetectable(who) => write!(out, "put-back {who} if-detectable"),
             Act::Kill(who) => write!(out, "kill {who}"),
             Act::Power(who) => write!(out, "power {who}"),
             Act::Die(who, operations) => write!(out, "die {who} {operations}"),
@@ -234,6 +286,15 @@ impl fmt::Display for Act {
             Act::Flip(who, area) => write!(out, "flip {who} {}", area.name()),
             Act::Remove(who, area) => write!(out, "remove {who} {}", area.name()),
             Act::Date(who, ms) => write!(out, "date {who} {ms}"),
+            operation => operation.write_operation(out),
+        }
+    }
+}
+
+impl Act {
+    /// Writes an act that is not a fault.
+    fn write_operation(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
             Act::Upgrade(name, version, false) => write!(out, "upgrade {name} {version}"),
             Act::Upgrade(name, version, true) => write!(out, "upgrade {name} {version} finalize"),
             Act::Replaced(name, version) => write!(out, "replaced {name} {version}"),
@@ -268,6 +329,9 @@ impl fmt::Display for Act {
             Act::Wipe(who) => write!(out, "wipe {who}"),
             Act::Copy(who) => write!(out, "copy {who}"),
             Act::PutBack(who) => write!(out, "put-back {who}"),
+            Act::On(event, act) => write!(out, "on {event} {act}"),
+            Act::Restart(who, ms) => write!(out, "restart {who} {ms}"),
+            Act::CompileTime(who, ms) => write!(out, "compile-time {who} {ms}"),
             Act::Part => out.write_str("part"),
             Act::Migrate => out.write_str("migrate"),
             Act::Switch(ms) => write!(out, "switch {ms}"),
@@ -275,7 +339,10 @@ impl fmt::Display for Act {
             Act::Set(name, value) => write!(out, "set {name} {value}"),
             Act::Recover(who) => write!(out, "recover {who}"),
             Act::RecoverWithout(nodes) => list(out, "recover without", nodes),
+            Act::RecoverFounder => out.write_str("recover-founder"),
+            Act::OpenSessions => out.write_str("open-sessions"),
             Act::Heal => out.write_str("heal"),
+            _ => unreachable!("{self:?} has no syntax"),
         }
     }
 }

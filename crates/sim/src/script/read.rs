@@ -3,7 +3,7 @@ use std::str::FromStr;
 use client::wire::Stage;
 
 use super::{Act, Area, Condition, Port, Script, Statement, Topic, Who};
-use crate::world::{Nanos, SECOND};
+use crate::world::{FileKind, Nanos, SECOND};
 
 /// A line that is none.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +87,7 @@ impl Script {
             [] => return Ok(()),
             ["at", time, rest @ ..] => Statement::At(seconds(time)?, act(rest)?),
             ["wait", time] => Statement::Wait(seconds(time)?),
+            ["await", name, limit] => Statement::Await(name.parse()?, seconds(limit)?),
             ["until", rest @ ..] => Statement::Until(condition(rest)?),
             ["show", rest @ ..] => Statement::Show(topic(rest)?, Vec::new()),
             rest => Statement::Now(act(rest)?),
@@ -114,13 +115,23 @@ fn who(word: &str) -> Read<Who> {
         "leader" => Ok(Who::Leader),
         "follower" => Ok(Who::Follower),
         "leader-beside" => Ok(Who::LeaderBeside),
-        other => number(other).map(Who::Node),
+        "that" => Ok(Who::That),
+        "marked-leader" => Ok(Who::Marked(0)),
+        other => match other.strip_prefix("marked-") {
+            Some(rank) => number(rank).map(Who::Marked),
+            None => number(other).map(Who::Node),
+        },
     }
 }
 
 fn area(word: &str) -> Read<Area> {
     let found = Area::ALL.into_iter().find(|area| area.name() == word);
     found.ok_or_else(|| format!("{word:?} is no part of a disk"))
+}
+
+fn file_kind(word: &str) -> Read<FileKind> {
+    let found = FileKind::ALL.into_iter().find(|kind| kind.name() == word);
+    found.ok_or_else(|| format!("unknown kind of file {word:?}"))
 }
 
 fn port(word: &str) -> Read<Port> {
@@ -132,6 +143,13 @@ fn port(word: &str) -> Read<Port> {
 
 fn act(words: &[&str]) -> Read<Act> {
     let act = match *words {
+        ["after", time, ref rest @ ..] => Act::After(seconds(time)?, Box::new(act(rest)?)),
+        ["mark"] => Act::Mark,
+        ["burst", clients, ms, bytes] => Act::Burst {
+            clients: number(clients)?,
+            ms: number(ms)?,
+            value_bytes_max: number(bytes)?,
+        },
         ["kill", node] => Act::Kill(who(node)?),
         ["power", node] => Act::Power(who(node)?),
         ["die", node, operations] => Act::Die(who(node)?, number(operations)?),
@@ -143,6 +161,7 @@ fn act(words: &[&str]) -> Read<Act> {
         ["disk", node, "slow", times] => Act::DiskSlow(who(node)?, number(times)?),
         ["disk", node, "full", bytes] => Act::DiskFull(who(node)?, number(bytes)?),
         ["disk", node, "sync-fails"] => Act::SyncFails(who(node)?),
+        ["disk", node, "stall", kind, ms] => Act::Stall(who(node)?, file_kind(kind)?, number(ms)?),
         ["disk", node, "sound"] => Act::DiskSound(who(node)?),
         ["flip", node, part] => Act::Flip(who(node)?, area(part)?),
         ["remove", node, part] => Act::Remove(who(node)?, area(part)?),
@@ -150,6 +169,9 @@ fn act(words: &[&str]) -> Read<Act> {
         ["binary", node, level] => Act::Binary(who(node)?, number(level)?),
         ["rebuild", node] => Act::Rebuild(who(node)?),
         ["wipe", node] => Act::Wipe(who(node)?),
+        ["on", event, ref rest @ ..] => Act::On(event.parse()?, Box::new(act(rest)?)),
+        ["restart", node, ms] => Act::Restart(who(node)?, number(ms)?),
+        ["compile-time", node, ms] => Act::CompileTime(who(node)?, number(ms)?),
         ["join"] => Act::Join,
         ["follow"] => Act::Follow,
         ["heal"] => Act::Heal,
@@ -165,6 +187,8 @@ fn network_act(words: &[&str]) -> Read<Act> {
         ["mend", from, to] => Act::Mend(who(from)?, who(to)?),
         ["lossy", from, to, per_mille] => Act::Lossy(who(from)?, who(to)?, number(per_mille)?),
         ["latency", from, to, ms] => Act::Latency(who(from)?, who(to)?, number(ms)?),
+        ["delay", from, to, ms] => Act::Delay(who(from)?, who(to)?, number(ms)?),
+        ["delay-acks", from, to, ms] => Act::DelayAcks(who(from)?, who(to)?, number(ms)?),
         ["apart", ms] => Act::Apart(number(ms)?),
         ["hang", one, other] => Act::Hang(who(one)?, who(other)?),
         ["part"] => Act::Part,
@@ -208,6 +232,7 @@ fn operators_act(words: &[&str]) -> Read<Act> {
         ["drain", node] => Act::Drain(who(node)?),
         ["copy", node] => Act::Copy(who(node)?),
         ["put-back", node] => Act::PutBack(who(node)?),
+        ["put-back", node, "if-detectable"] => Act::PutBackIfDetectable(who(node)?),
         ["migrate"] => Act::Migrate,
         ["switch", ms] => Act::Switch(number(ms)?),
         ["reopen"] => Act::Reopen,
@@ -215,6 +240,8 @@ fn operators_act(words: &[&str]) -> Read<Act> {
         ["recover", "without", ref nodes @ ..] if !nodes.is_empty() => {
             Act::RecoverWithout(nodes.iter().map(|node| number(node)).collect::<Read<_>>()?)
         }
+        ["recover-founder"] => Act::RecoverFounder,
+        ["open-sessions"] => Act::OpenSessions,
         ["recover", node] => Act::Recover(who(node)?),
         [..] => return Err("no verb of that name, or it takes other words".to_owned()),
     };

@@ -4,7 +4,7 @@ use super::{Condition, Script, Statement, Topic};
 use crate::world::Nanos;
 
 /// Seconds with three places, as far as they are needed.
-struct Seconds(Nanos);
+pub(super) struct Seconds(pub Nanos);
 
 impl fmt::Display for Seconds {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -58,6 +58,7 @@ impl fmt::Display for Statement {
             Statement::Now(act) => act.fmt(out),
             Statement::Wait(time) => write!(out, "wait {}", Seconds(*time)),
             Statement::Until(condition) => write!(out, "until {condition}"),
+            Statement::Await(event, limit) => write!(out, "await {event} {}", Seconds(*limit)),
             Statement::Show(topic, lines) => {
                 write!(out, "show {topic}")?;
                 lines.iter().try_for_each(|line| write!(out, "\n  {line}"))

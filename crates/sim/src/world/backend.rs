@@ -38,8 +38,9 @@ impl JournalBackend {
         let mut bytes = vec![0; usize::try_from(file.len().map_err(failed)?).unwrap_or(usize::MAX)];
         file.read_at(&mut bytes, 0).map_err(failed)?;
         let rows = MemoryBackend::default();
-        let mut at = 0;
+        let (mut last, mut at) = (0, 0);
         while let Some(batch) = batch_at(&bytes, at) {
+            last = at;
             let length = batch.len();
             let batch = decode(batch).ok_or_else(|| damaged(directory, at))?;
             rows.write(batch)?;
@@ -49,8 +50,12 @@ impl JournalBackend {
             return Err(damaged(directory, at));
         }
         file.set_len(at as u64).map_err(failed)?;
+        // If the sync of the last batch failed, the batch may be in the page cache only, and marked clean.
+        file.write_all_at(&bytes[last..at], last as u64).map_err(failed)?;
         file.sync_data().map_err(failed)?;
-        disk.sync_dir(directory).map_err(failed)?;
+        for directory in directory.ancestors().take(2) {
+            disk.sync_dir(directory).map_err(failed)?;
+        }
         Ok(JournalBackend {
             rows,
             directory: directory.to_owned(),

@@ -65,12 +65,17 @@ impl Clock for NodeClock {
 
     fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
         let local = Nanos::try_from(deadline.0.as_nanos()).unwrap_or(Nanos::MAX);
-        Box::pin(Sleep {
-            world: self.world.clone(),
-            deadline: self.global(local),
-            key: None,
-        })
+        sleep_until(&self.world, self.global(local))
     }
+}
+
+/// Sleeps until a time on the world's clock.
+pub(super) fn sleep_until(world: &World, deadline: Nanos) -> BoxFuture<'static, ()> {
+    Box::pin(Sleep {
+        world: world.clone(),
+        deadline,
+        key: None,
+    })
 }
 
 struct Sleep {
@@ -84,13 +89,17 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let world = self.world.clone();
+        let Sleep { world, deadline, key } = &mut *self;
         let mut core = world.0.core.lock();
-        let before = self.key.take().and_then(|key| core.queue.remove(&key));
-        let ready = core.now + core.ahead >= self.deadline;
+        let ready = core.now + core.ahead >= *deadline;
+        let queued = key.as_ref().filter(|_| !ready).and_then(|key| core.queue.get(key));
+        if matches!(queued, Some(Event::Wake(waker)) if waker.will_wake(context.waker())) {
+            return Poll::Pending;
+        }
+        let before = key.take().and_then(|key| core.queue.remove(&key));
         if !ready {
             let wake = Event::Wake(context.waker().clone());
-            self.key = Some(core.insert(self.deadline, wake));
+            *key = Some(core.insert(*deadline, wake));
         }
         drop(core);
         drop(before);

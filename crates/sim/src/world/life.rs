@@ -1,11 +1,12 @@
 //! One run of one process: what all its tasks have in common, and its end.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
-use environment::{BoxFuture, Chance, Environment, System, Tasks, Usage};
+use environment::{BoxFuture, Chance, Environment, System, Tasks, Usage, enter};
 use parking_lot::Mutex;
 
+use super::worker::{self, Worker};
 use super::{Dice, Event, LifeState, NodeClock, SimDisk, SimNetwork, TaskId, World};
 use crate::world::network::{Host, HostNetwork};
 
@@ -21,12 +22,15 @@ pub struct Life {
     /// Everything that it reaches outside its memory.
     pub environment: Environment,
     ended: Arc<AtomicBool>,
+    tasks: Arc<LifeTasks>,
     world: World,
 }
 
 struct LifeTasks {
     world: World,
     life: LifeId,
+    disk: SimDisk,
+    workers: Mutex<Vec<Weak<Mutex<Worker>>>>,
 }
 
 impl Tasks for LifeTasks {
@@ -35,8 +39,16 @@ impl Tasks for LifeTasks {
     }
 
     fn spawn_worker(&self, name: &'static str, future: BoxFuture<'static, ()>) {
-        // A thread of its own is a task like another: here every task has a processor to itself.
-        self.world.spawn(self.life, name, future);
+        // Every simulated task has its own processor, so a thread differs only in how it waits for the disk.
+        let Some(kind) = worker::files_of(name) else {
+            return self.spawn(name, future);
+        };
+        let worker = Worker::new(&self.world, &self.disk, kind, future);
+        let mut workers = self.workers.lock();
+        workers.retain(|worker| worker.strong_count() > 0);
+        workers.push(Arc::downgrade(&worker));
+        drop(workers);
+        self.spawn(name, Box::pin(Worker::run(worker)));
     }
 }
 
@@ -80,13 +92,16 @@ impl Life {
     pub fn begin(world: &World, birth: Birth<'_>) -> Life {
         let id = world.new_life();
         let ended = Arc::new(AtomicBool::new(false));
+        let tasks = Arc::new(LifeTasks {
+            world: world.clone(),
+            life: id,
+            disk: birth.disk.clone(),
+            workers: Mutex::default(),
+        });
         let environment = Environment {
             clock: Arc::new(birth.clock),
             pace: Arc::default(),
-            tasks: Arc::new(LifeTasks {
-                world: world.clone(),
-                life: id,
-            }),
+            tasks: tasks.clone(),
             chance: Arc::new(LifeChance(Mutex::new(birth.dice))),
             network: Arc::new(HostNetwork::new(birth.network.clone(), birth.host, id, ended.clone())),
             disk: Arc::new(birth.disk.of_life(ended.clone())),
@@ -97,12 +112,21 @@ impl Life {
             id,
             environment,
             ended,
+            tasks,
             world: world.clone(),
         }
     }
 
     /// Ends it at once, wherever its tasks are. What it had open is the caller's to close.
     pub fn end(&self) {
+        if !self.ended.load(Ordering::Relaxed) {
+            let workers = std::mem::take(&mut *self.tasks.workers.lock());
+            for worker in workers.iter().filter_map(Weak::upgrade) {
+                // Each interrupted sync sets the flag.
+                self.ended.store(false, Ordering::Relaxed);
+                enter(&self.environment, || worker.lock().interrupt());
+            }
+        }
         self.ended.store(true, Ordering::Relaxed);
         self.world.end_life(self.id);
     }
@@ -146,7 +170,7 @@ impl World {
     }
 
     fn set_environment(&self, id: LifeId, environment: Environment) {
-        self.with_life(id, |state| state.environment = Some(environment));
+        self.with_life(id, |state| state.environment = Some(Arc::new(environment)));
     }
 
     fn with_life<R>(&self, id: LifeId, change: impl FnOnce(&mut LifeState) -> R) -> Option<R> {

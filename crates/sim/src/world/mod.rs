@@ -2,15 +2,17 @@
 //!
 //! Each task belongs to a life: one run of one process. Killing a life drops all its tasks, wherever they wait. A task that
 //! uses the disk runs ahead of the world's clock for as long as the disk would have taken: what it does afterwards, in the
-//! same step, happens that much later.
+//! same step, happens that much later. Storage workers wait for their syncs instead, so that a crash can interrupt one.
 
 mod backend;
 mod clock;
+mod compiler;
 mod dice;
 mod disk;
 mod life;
 mod network;
 mod trace;
+mod worker;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -24,10 +26,11 @@ use parking_lot::Mutex;
 
 pub use backend::JournalBackend;
 pub use clock::NodeClock;
+pub use compiler::with_compile_time;
 pub use dice::Dice;
-pub use disk::{DiskFault, SimDisk};
+pub use disk::{DiskFault, Durable, FileKind, SimDisk};
 pub use life::{Birth, Life, LifeId};
-pub use network::{Farewell, Host, Link, SimNetwork};
+pub use network::{Farewell, Host, Link, Message, SimNetwork};
 pub use trace::Trace;
 
 /// Nanoseconds of simulated time since its beginning.
@@ -90,7 +93,7 @@ struct Task {
 }
 
 struct LifeState {
-    environment: Option<Environment>,
+    environment: Option<Arc<Environment>>,
     /// Between a wake and the step that it leads to, at most.
     lag_max: Nanos,
     /// Stopped for a while, as by SIGSTOP; with the tasks that wait for it to go on.
@@ -146,6 +149,12 @@ impl World {
     pub fn trace(&self, what: fmt::Arguments<'_>) {
         let now = self.now();
         self.0.trace.lock().add(now, what);
+    }
+
+    /// Adds a line to the trace for a frequent event; see [`Trace::add_numbers`].
+    pub fn trace_numbers(&self, label: [&str; 2], numbers: &[u64]) {
+        let now = self.now();
+        self.0.trace.lock().add_numbers(now, label, numbers);
     }
 
     /// Looks at the trace.
@@ -236,10 +245,7 @@ impl World {
         core.ahead = 0;
         core.steps += 1;
         drop(core);
-        self.0
-            .trace
-            .lock()
-            .add(now, format_args!("run {} {} {name}", life.0, id.0));
+        self.0.trace.lock().add_numbers(now, ["run", name], &[life.0, id.0]);
         let mut context = Context::from_waker(&waker);
         let polled = enter(&environment, || {
             catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(&mut context)))

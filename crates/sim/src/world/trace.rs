@@ -36,6 +36,18 @@ impl Trace {
         }
     }
 
+    /// Adds a line of a label and numbers. For frequent events: it is formatted only if the lines are kept.
+    pub fn add_numbers(&mut self, now: u64, label: [&str; 2], numbers: &[u64]) {
+        self.hash.update(&now.to_le_bytes());
+        for number in numbers {
+            self.hash.update(&number.to_le_bytes());
+        }
+        self.lines += 1;
+        if let Some(kept) = &mut self.kept {
+            let _ = writeln!(kept, "{now} {} {} {numbers:?}", label[0], label[1]);
+        }
+    }
+
     /// The hash of all lines, and how many there were.
     #[must_use]
     pub fn sum(&self) -> (u64, u64) {

@@ -7,6 +7,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::tap::{self, Tap};
 use super::{ConnectionId, Direction, Farewell, Host, SimNetwork, State};
 use crate::world::{LifeId, MILLISECOND, Nanos, SECOND, World};
 
@@ -21,11 +22,8 @@ const QUIET: Nanos = 10 * SECOND;
 /// Bytes of a connection that are remembered, to be repeated.
 const REMEMBERED_BYTES: usize = 64 << 10;
 const COMMAND_BY_HTTP: &[u8] = b"POST /v1/apps/";
-/// What every connection between nodes begins with, the kind of frame in which one passes such a command on, and that in which the leader
-/// sends entries.
-const PEERS: &[u8] = b"SEAPEER1";
+/// The kind of frame in which a node forwards such a command.
 const COMMAND_PASSED_ON: u8 = 37;
-const ENTRIES: u8 = 14;
 
 pub enum Piece {
     Data(Bytes),
@@ -73,6 +71,7 @@ pub struct Connection {
     pub hangs: bool,
     /// The first bytes that the client sent.
     pub sent: Vec<u8>,
+    pub(super) tap: Tap,
 }
 
 impl Connection {
@@ -84,6 +83,7 @@ impl Connection {
             ways: [Way::default(), Way::default()],
             hangs: false,
             sent: Vec::new(),
+            tap: Tap::default(),
         }
     }
 
@@ -125,11 +125,6 @@ impl Connection {
         is_safe && !self.sent.is_empty() && self.sent.len() < REMEMBERED_BYTES
     }
 
-    /// Whether a leader sends entries over it.
-    pub fn leads_entries(&self) -> bool {
-        has_frame(&self.sent, ENTRIES)
-    }
-
     /// Neither side can use it any more.
     pub fn break_off(&mut self, wakers: &mut Vec<Waker>) {
         for way in &mut self.ways {
@@ -142,7 +137,7 @@ impl Connection {
 
 /// Whether one of the frames between nodes is of that kind. A frame: its length, a checksum, its kind, and the rest.
 fn has_frame(sent: &[u8], wanted: u8) -> bool {
-    let mut left = sent.strip_prefix(PEERS).unwrap_or_default();
+    let mut left = sent.strip_prefix(tap::MAGIC).unwrap_or_default();
     while let [a, b, c, d, _, _, _, _, kind, ..] = left {
         if *kind == wanted {
             return true;
@@ -164,10 +159,16 @@ impl State {
             Piece::Data(data) => data.len(),
             Piece::End | Piece::Reset => 0,
         };
-        let at = world.now() + self.travel(from, to, bytes);
+        let is_ack = direction == Direction::Back && connection.tap.is_append_stream();
+        let held = if is_ack { self.link(from, to).ack_delay } else { 0 };
+        let at = world.now() + held + self.travel(from, to, bytes);
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
+        if let Piece::Data(data) = &piece {
+            let report = |message| self.messages.push((from, message));
+            connection.tap.feed(direction, data, report);
+        }
         let way = &mut connection.ways[direction.at()];
         let at = way.flying.back().map_or(at, |(last, _)| at.max(*last));
         way.bytes += bytes;
@@ -245,11 +246,8 @@ impl SimNetwork {
         state.forget_if_over(id);
         drop(state);
         if let Arrival::Came(from, to, data) = again {
-            let (bytes, hash) = (data.len(), xxh3_64(&data));
-            self.world.trace(format_args!(
-                "net {} {direction:?} {}>{} {bytes} {hash:x}",
-                id.0, from.0, to.0
-            ));
+            let numbers = [id.0, from.0.into(), to.0.into(), data.len() as u64, xxh3_64(&data)];
+            self.world.trace_numbers(["net", "arrives"], &numbers);
         }
         wakers.into_iter().for_each(Waker::wake);
         self.schedule(id, direction);

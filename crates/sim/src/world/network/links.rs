@@ -11,6 +11,8 @@ pub struct Link {
     pub withholds: bool,
     /// What it takes at least.
     pub latency: Nanos,
+    /// Additional delay of the responses on append streams. Other connections are not affected.
+    pub ack_delay: Nanos,
     /// What it may take beyond that.
     pub jitter: Nanos,
     /// How many pieces in a thousand are lost, and sent again later.
@@ -25,6 +27,7 @@ impl Default for Link {
             cut: false,
             withholds: false,
             latency: 50 * MICROSECOND,
+            ack_delay: 0,
             jitter: 200 * MICROSECOND,
             loss_per_mille: 0,
             byte_time: 1,
@@ -74,6 +77,6 @@ impl State {
     /// Whether a piece of a connection is held back because that leads entries over a link that withholds them.
     pub(super) fn withholds(&self, connection: &Connection) -> bool {
         let (from, to) = connection.hosts();
-        self.link(from, to).withholds && connection.leads_entries()
+        self.link(from, to).withholds && connection.tap.is_append_stream()
     }
 }

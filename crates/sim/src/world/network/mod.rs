@@ -8,6 +8,7 @@ mod connection;
 mod host;
 mod links;
 mod stream;
+mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -20,6 +21,7 @@ use super::{Dice, LifeId, World};
 use connection::Connection;
 pub use host::HostNetwork;
 pub use links::Link;
+pub use tap::Message;
 
 /// A machine: the last number of its address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +97,8 @@ struct State {
     /// Ports that answer nobody, though the machine does.
     shut: BTreeSet<SocketAddr>,
     numbers: u64,
+    /// Raft messages that the oracles have not seen yet, with their senders.
+    messages: Vec<(Host, Message)>,
 }
 
 /// The network. Clones share it.
@@ -118,8 +122,15 @@ impl SimNetwork {
                 dark: Vec::new(),
                 shut: BTreeSet::new(),
                 numbers: 0,
+                messages: Vec::new(),
             })),
         }
+    }
+
+    /// Returns the Raft messages that were sent since the last call, with their senders.
+    #[must_use]
+    pub fn take_messages(&self) -> Vec<(Host, Message)> {
+        std::mem::take(&mut self.state.lock().messages)
     }
 
     /// Changes the link from one host to another.

@@ -1,0 +1,68 @@
+//! Short-lived clients that each stay with one node, so that a node that is cut off keeps receiving requests.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use client::wire::Consistency;
+use client::{Admin, Options};
+use environment::Environment;
+
+use crate::clients::{Shared, read_index};
+use crate::world::{Dice, Nanos};
+
+/// Short, so that a client does not spend the whole burst waiting for one response.
+const DEADLINE: Duration = Duration::from_millis(400);
+/// Longest pause between two requests.
+const PAUSE_MICROSECONDS_MAX: u64 = 200_000;
+/// A key of the `bench` application that no other client uses.
+const KEY: &str = "burst-0000000000";
+
+/// One client of a burst.
+pub struct BurstClient {
+    /// The state that all clients share.
+    pub shared: Arc<Shared>,
+    /// The address of its node.
+    pub address: String,
+    /// The largest value that it writes, in bytes; none if it only reads.
+    pub value_bytes_max: Option<u64>,
+    /// The time at which it stops.
+    pub until: Nanos,
+    /// Its random numbers.
+    pub dice: Dice,
+}
+
+impl BurstClient {
+    /// Sends requests until its time is up or the run ends.
+    pub async fn run(mut self, environment: Environment) {
+        let options = Options::new([self.address.clone()]).named("burst").deadline(DEADLINE);
+        let admin = Admin::new(environment.clone(), options).and_then(|admin| admin.at(self.address.clone()));
+        let admin = admin.expect("the options are valid");
+        while self.shared.world.now() < self.until && !self.shared.stop.load(Ordering::Relaxed) {
+            match self.value_bytes_max {
+                Some(bytes_max) => self.write(&admin, bytes_max).await,
+                None => self.read(&admin).await,
+            }
+            let pause = Duration::from_micros(self.dice.below(PAUSE_MICROSECONDS_MAX));
+            environment.sleep(pause).await;
+        }
+    }
+
+    async fn write(&mut self, admin: &Admin, bytes_max: u64) {
+        let bytes = usize::try_from(self.dice.between(0, bytes_max)).unwrap_or(0);
+        let payload = format!("{KEY}\"{}\"", "x".repeat(bytes));
+        if let Ok((reply, _)) = admin.submit_traced("bench", "put", 1, payload).await {
+            let mut history = self.shared.history.lock();
+            history.note_write(reply.index);
+            history.acknowledge(self.shared.world.now());
+        }
+    }
+
+    async fn read(&self, admin: &Admin) {
+        let floor = self.shared.history.lock().written;
+        let answer = admin.get_row("bench", "values", KEY, Consistency::Linearizable).await;
+        if let Some(index) = read_index(&answer) {
+            self.shared.history.lock().note_read(floor, index);
+        }
+    }
+}

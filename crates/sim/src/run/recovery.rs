@@ -1,0 +1,65 @@
+//! Recoveries that lose acknowledged entries, and a client that opens sessions across them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use client::{Client, Options};
+
+use super::Run;
+use super::members::{RECOVERY_MAX, go_on};
+use crate::fleet::{FIRST, outsider};
+use crate::script::Who;
+use crate::world::{Dice, Host};
+
+/// The machine of the client that opens sessions.
+const OPENER: Host = Host(85);
+/// The pause between two sessions.
+const OPENER_PAUSE: Duration = Duration::from_millis(50);
+/// The deadline of one request. It is short so that the client soon finds the recovered node.
+const OPENER_DEADLINE: Duration = Duration::from_secs(2);
+
+impl Run {
+    /// Starts a client that opens sessions until the run ends, and reports their ids to the oracle.
+    pub(super) fn open_sessions(&mut self) -> Option<()> {
+        let life = outsider(&self.world, &self.network, &Dice::new(1, "sessions"), OPENER);
+        let options = Options::new(self.addresses.clone()).named("sessions");
+        let client = Client::connect(life.environment.clone(), options.deadline(OPENER_DEADLINE)).ok()?;
+        let (environment, shared) = (life.environment.clone(), Arc::clone(&self.shared));
+        let issued = Arc::clone(&self.sessions);
+        life.environment.spawn("sessions", async move {
+            while !shared.stop.load(Ordering::Relaxed) {
+                if let Ok(session) = client.open_session().await {
+                    let now = shared.world.now();
+                    issued.lock().record(session, now);
+                    shared.history.lock().acknowledge(now);
+                }
+                environment.sleep(OPENER_PAUSE).await;
+            }
+        });
+        self.clients.push(life);
+        Some(())
+    }
+
+    /// Stops every node, recovers from the founder alone, and replaces the other nodes with empty ones.
+    ///
+    /// The oracles of transfers and registers allow no loss, so a script that uses this on a lagging founder has no ledger clients.
+    pub(super) fn recover_founder(&mut self) -> Option<()> {
+        let all = self.numbers();
+        all.iter().for_each(|number| self.fleet.kill(*number));
+        self.to_start.clear();
+        let done = self.ask(RECOVERY_MAX, go_on(self.sites(&[FIRST]), true));
+        tracing::info!("recovered from the founder: {done:?}");
+        let is_recovered = matches!(done, Ok(Some(Ok(()))));
+        if is_recovered {
+            // The indexes of the lost entries are used again.
+            self.watches.remove(&FIRST);
+            self.durability.forget_commit(FIRST);
+            for number in all.iter().filter(|number| **number != FIRST) {
+                self.wipe(Who::Node(*number));
+            }
+        }
+        all.iter().for_each(|number| self.fleet.start(*number));
+        is_recovered.then_some(())
+    }
+}

@@ -1,0 +1,121 @@
+//! Acts that wait for an event or for a time, while the script continues.
+
+use std::collections::BTreeMap;
+
+use super::Run;
+use crate::fleet::{FIRST, Number};
+use crate::oracles::watch::Finding;
+use crate::script::{Act, Event, Who};
+use crate::world::{MILLISECOND, Nanos};
+
+/// The pending acts, and the nodes that acts can refer to.
+#[derive(Default)]
+pub(super) struct Triggers {
+    armed: Vec<(Event, Act)>,
+    scheduled: Vec<Scheduled>,
+    /// Whether each expected step of a change had been reached at the last check, by cluster.
+    pub held: BTreeMap<(Event, Number), bool>,
+    /// The event that the script waits for; none once it has happened.
+    awaited: Option<Event>,
+    /// The node of the event that the running act reacts to, or else of the last awaited event.
+    pub that: Option<Number>,
+    /// The leader at the last `mark`, followed by the other nodes.
+    pub marked: Vec<Number>,
+}
+
+struct Scheduled {
+    at: Nanos,
+    /// The event that it reacts to.
+    cause: Option<Event>,
+    /// The node that `that` means in it.
+    that: Option<Number>,
+    act: Act,
+}
+
+impl Triggers {
+    /// Returns the time of the next scheduled act.
+    pub fn due(&self) -> Nanos {
+        self.scheduled.iter().map(|it| it.at).min().unwrap_or(Nanos::MAX)
+    }
+
+    /// Returns whether an act or the script waits for the event.
+    pub fn expects(&self, event: Event) -> bool {
+        self.awaited == Some(event) || self.armed.iter().any(|(armed, _)| *armed == event)
+    }
+
+    /// Cancels all pending acts.
+    pub fn cancel(&mut self) {
+        self.armed.clear();
+        self.scheduled.clear();
+    }
+
+    /// Schedules the acts that wait for this event. They run before the next step of any task.
+    pub fn fire(&mut self, event: Event, node: impl Fn() -> Option<Number>) {
+        if self.awaited == Some(event) {
+            (self.awaited, self.that) = (None, node());
+        }
+        let fired = self.armed.extract_if(.., |(armed, _)| *armed == event);
+        self.scheduled.extend(fired.map(|(_, act)| Scheduled {
+            at: 0,
+            cause: Some(event),
+            that: node(),
+            act,
+        }));
+        self.held.retain(|(held, _), _| *held != event);
+    }
+}
+
+impl Run {
+    pub(super) fn arm(&mut self, event: Event, act: &Act) -> Option<()> {
+        self.triggers.armed.push((event, act.clone()));
+        Some(())
+    }
+
+    pub(super) fn schedule(&mut self, delay: Nanos, act: &Act) -> Option<()> {
+        self.triggers.scheduled.push(Scheduled {
+            at: self.world.now() + delay,
+            cause: None,
+            that: self.triggers.that,
+            act: act.clone(),
+        });
+        Some(())
+    }
+
+    /// Kills a process, and starts it again after `ms` milliseconds.
+    pub(super) fn restart(&mut self, who: Who, ms: u64) -> Option<()> {
+        let number = self.who(who)?;
+        self.fleet.kill(number);
+        self.to_start.push((self.world.now() + ms * MILLISECOND, number));
+        Some(())
+    }
+
+    /// Runs until the step in which the event happens, or for `limit`.
+    pub(super) fn await_event(&mut self, event: Event, limit: Nanos) -> Result<(), Finding> {
+        let end = self.world.now() + limit;
+        (self.triggers.awaited, self.triggers.that) = (Some(event), None);
+        while self.triggers.awaited.is_some() && self.step(end)? {}
+        self.triggers.awaited = None;
+        Ok(())
+    }
+
+    /// Performs the scheduled acts whose time has come, in the order in which they were scheduled.
+    pub(super) fn run_due_acts(&mut self) {
+        while let Some(at) = self.triggers.scheduled.iter().position(|it| it.at <= self.world.now()) {
+            let Scheduled { cause, that, act, .. } = self.triggers.scheduled.remove(at);
+            self.acted.extend(cause.map(|event| event.to_string()));
+            let outer = std::mem::replace(&mut self.triggers.that, that);
+            self.act(&act);
+            self.triggers.that = outer;
+        }
+    }
+
+    /// Gives the nodes of the first cluster names that do not change with the leader. Without a leader, no node has one.
+    pub(super) fn mark(&mut self) -> Option<()> {
+        self.triggers.marked.clear();
+        let leader = self.fleet.leader(FIRST)?;
+        let others = self.fleet.of_cluster(FIRST).map(|machine| machine.number);
+        self.triggers.marked.push(leader);
+        self.triggers.marked.extend(others.filter(|number| *number != leader));
+        Some(())
+    }
+}

@@ -1,0 +1,318 @@
+//! One machine's disk. It keeps what was synced; after a power loss, a random part of the rest survives.
+
+mod content;
+mod durable;
+mod names;
+mod process;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
+
+use super::{Dice, MICROSECOND, Nanos, World};
+use content::Content;
+pub use durable::Durable;
+use names::Names;
+use process::LifeDisk;
+
+/// Longest duration of a call that does not reach the disk.
+const CALL_TIME: Nanos = 2 * MICROSECOND;
+/// Longest duration of a sync on a healthy disk.
+const SYNC_TIME: Nanos = 300 * MICROSECOND;
+
+/// A fault of a whole disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskFault {
+    /// Every call is slower by this factor.
+    Slow(u32),
+    /// Only this many bytes are free.
+    Full(u64),
+    /// Syncs fail.
+    SyncFails,
+}
+
+/// A group of files that can stall while the rest of the disk works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileKind {
+    /// Log segments.
+    Log,
+    /// The vote file.
+    Vote,
+    /// The state store.
+    State,
+    /// Stream segments.
+    Streams,
+    /// Snapshots.
+    Snapshots,
+}
+
+impl FileKind {
+    /// Every kind.
+    pub const ALL: [FileKind; 5] = [
+        FileKind::Log,
+        FileKind::Vote,
+        FileKind::State,
+        FileKind::Streams,
+        FileKind::Snapshots,
+    ];
+
+    /// Returns its name in scripts.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            FileKind::Log => "log",
+            FileKind::Vote => "vote",
+            FileKind::State => "state",
+            FileKind::Streams => "streams",
+            FileKind::Snapshots => "snapshots",
+        }
+    }
+
+    fn of(path: &Path) -> Option<FileKind> {
+        let path = path.to_str()?;
+        FileKind::ALL.into_iter().find(|kind| match kind {
+            FileKind::Log => path.contains("/log/") && path.ends_with(".log"),
+            FileKind::Vote => path.ends_with("/log/vote"),
+            FileKind::State => path.contains("/state"),
+            FileKind::Streams => path.contains("/streams/"),
+            FileKind::Snapshots => path.contains("/snapshots/"),
+        })
+    }
+}
+
+/// The outcome of the next sync of a worker that has already waited for it; see [`super::worker`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SyncOutcome {
+    /// It takes effect and returns almost at once.
+    Completes,
+    /// The process ends before it takes effect.
+    Interrupted,
+}
+
+/// Files and their names.
+#[derive(Clone, Default)]
+struct Image {
+    names: Names,
+    files: BTreeMap<u64, Content>,
+}
+
+struct State {
+    dice: Dice,
+    image: Image,
+    numbers: u64,
+    faults: BTreeSet<DiskFault>,
+    /// The time until which no sync of such a file ends.
+    stalls: BTreeMap<FileKind, Nanos>,
+    awaited: Option<SyncOutcome>,
+    /// Held by a life.
+    locks: BTreeMap<PathBuf, u64>,
+    bytes_max: u64,
+    /// The power fails at the write or sync that counts this down to zero.
+    dies_in: Option<u64>,
+    died: bool,
+    copy: Image,
+    /// See [`Durable::epoch`].
+    epoch: u64,
+    /// See [`Durable::syncs`].
+    syncs: u64,
+    /// See [`Durable::names_version`].
+    names_version: u64,
+}
+
+/// A disk. Clones share it.
+#[derive(Clone)]
+pub struct SimDisk {
+    world: World,
+    state: Arc<Mutex<State>>,
+}
+
+impl SimDisk {
+    /// Creates an empty disk.
+    #[must_use]
+    pub fn new(world: &World, dice: Dice) -> SimDisk {
+        SimDisk {
+            world: world.clone(),
+            state: Arc::new(Mutex::new(State {
+                dice,
+                image: Image::default(),
+                numbers: 0,
+                faults: BTreeSet::new(),
+                stalls: BTreeMap::new(),
+                awaited: None,
+                locks: BTreeMap::new(),
+                bytes_max: 64 << 30,
+                dies_in: None,
+                died: false,
+                copy: Image::default(),
+                epoch: 0,
+                syncs: 0,
+                names_version: 0,
+            })),
+        }
+    }
+
+    /// Returns a process's handle, which fails every call once `ended` is set.
+    #[must_use]
+    pub fn of_life(&self, ended: Arc<AtomicBool>) -> LifeDisk {
+        LifeDisk::new(self.clone(), ended)
+    }
+
+    /// Adds a fault, which lasts until [`SimDisk::heal`].
+    pub fn add_fault(&self, fault: DiskFault) {
+        self.state.lock().faults.insert(fault);
+    }
+
+    /// Keeps every sync of such files from ending within `duration`.
+    pub fn stall(&self, kind: FileKind, duration: Nanos) {
+        let until = self.world.now() + duration;
+        self.state.lock().stalls.insert(kind, until);
+    }
+
+    /// Removes all faults. A sync that already waits still waits for the end of its stall.
+    pub fn heal(&self) {
+        let mut state = self.state.lock();
+        state.faults.clear();
+        state.stalls.clear();
+        state.dies_in = None;
+    }
+
+    /// Makes the power fail just before the write or sync of that number, counted from now.
+    pub fn die_in(&self, operations: u64) {
+        self.state.lock().dies_in = Some(operations);
+    }
+
+    /// Returns whether that has happened since the last call.
+    #[must_use]
+    pub fn take_death(&self) -> bool {
+        std::mem::take(&mut self.state.lock().died)
+    }
+
+    /// Releases the locks of the process that has ended.
+    pub fn end_life(&self) {
+        self.state.lock().locks.clear();
+    }
+
+    /// Loses a random part of the unsynced sectors and directory entries.
+    pub fn lose_power(&self) {
+        let mut state = self.state.lock();
+        state.epoch += 1;
+        let State { dice, image, .. } = &mut *state;
+        image.names.lose_power(dice);
+        let kept: BTreeSet<u64> = image.names.files().map(|(_, file)| file).collect();
+        image.files.retain(|file, _| kept.contains(file));
+        for content in image.files.values_mut() {
+            content.lose_power(dice);
+        }
+    }
+
+    /// Copies the whole disk, replacing the previous copy.
+    pub fn copy(&self) {
+        let mut state = self.state.lock();
+        state.copy = state.image.clone();
+        state.copy.names.sync_all();
+    }
+
+    /// Replaces the whole disk by the copy.
+    pub fn put_back(&self) {
+        let mut state = self.state.lock();
+        state.epoch += 1;
+        state.image = state.copy.clone();
+    }
+
+    /// Flips one bit of a file whose path contains `within`, and returns the path and the offset.
+    pub fn flip_bit(&self, within: &str) -> Option<(PathBuf, usize)> {
+        let mut state = self.state.lock();
+        state.epoch += 1;
+        let State { dice, image, .. } = &mut *state;
+        let candidates = image.names.files();
+        let candidates: Vec<_> = candidates
+            .filter(|(path, _)| path.to_string_lossy().contains(within))
+            .collect();
+        let (path, file) = dice.pick(&candidates)?;
+        let content = image.files.get_mut(file)?;
+        // Not in the preallocated zeros.
+        let used = content.bytes.iter().rposition(|byte| *byte != 0)? + 1;
+        let at = usize::try_from(dice.below(used as u64)).ok()?;
+        content.bytes[at] ^= 1 << dice.below(8);
+        Some(((*path).clone(), at))
+    }
+
+    /// Lets an oracle read what would survive a power loss now. This takes no simulated time.
+    pub fn with_durable<R>(&self, read: impl FnOnce(&Durable<'_>) -> R) -> R {
+        read(&Durable(&self.state.lock()))
+    }
+
+    /// Draws the time at which a sync of such a file takes effect if it begins now.
+    pub(super) fn sync_end(&self, kind: FileKind) -> Nanos {
+        let begins = self.world.now().max(self.stalled_until(kind));
+        let mut state = self.state.lock();
+        begins + state.dice.between(SYNC_TIME / 2, SYNC_TIME) * state.slowness()
+    }
+
+    pub(super) fn stalled_until(&self, kind: FileKind) -> Nanos {
+        self.state.lock().stalls.get(&kind).copied().unwrap_or(0)
+    }
+
+    /// Runs a step of a worker that has already waited for its next sync.
+    pub(super) fn after_waiting<R>(&self, outcome: SyncOutcome, step: impl FnOnce() -> R) -> R {
+        self.state.lock().awaited = Some(outcome);
+        let result = step();
+        self.state.lock().awaited = None;
+        result
+    }
+}
+
+impl State {
+    fn content(&mut self, file: u64) -> io::Result<&mut Content> {
+        let content = self.image.files.get_mut(&file);
+        content.ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn used(&self) -> u64 {
+        let files = self.image.names.files();
+        let contents = files.filter_map(|(_, file)| self.image.files.get(&file));
+        contents.map(|content| content.bytes.len() as u64).sum()
+    }
+
+    fn free(&self) -> u64 {
+        let full = self.faults.iter().find_map(|fault| match fault {
+            DiskFault::Full(free) => Some(*free),
+            DiskFault::Slow(_) | DiskFault::SyncFails => None,
+        });
+        full.unwrap_or_else(|| self.bytes_max.saturating_sub(self.used()))
+    }
+
+    /// Takes the space by which a file grows.
+    fn allocate(&mut self, grows: u64) -> io::Result<()> {
+        if grows == 0 {
+            return Ok(());
+        }
+        let free = self.free();
+        if free < grows {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        if self.faults.remove(&DiskFault::Full(free)) {
+            self.faults.insert(DiskFault::Full(free - grows));
+        }
+        Ok(())
+    }
+
+    fn slowness(&self) -> Nanos {
+        let slow = self.faults.iter().find_map(|fault| match fault {
+            DiskFault::Slow(times) => Some(Nanos::from(*times)),
+            DiskFault::Full(_) | DiskFault::SyncFails => None,
+        });
+        slow.unwrap_or(1)
+    }
+
+    fn check_sync(&self) -> io::Result<()> {
+        if self.faults.contains(&DiskFault::SyncFails) {
+            return Err(io::Error::other("the disk did not take what was synced"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,124 @@
+//! Worker threads that block in a sync.
+//!
+//! One thread cannot suspend a task inside a blocking call. A worker therefore waits for the duration of its sync *before*
+//! the step that writes and syncs. Other tasks run meanwhile and see neither the data as durable nor its callbacks. If the
+//! process ends during that wait, the step runs up to the sync, which fails: the writes are in the page cache only.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use environment::BoxFuture;
+use parking_lot::Mutex;
+
+use super::disk::SyncOutcome;
+use super::{FileKind, SimDisk, World, clock};
+
+/// Returns the files that the worker of that name syncs in most of its steps.
+pub(super) fn files_of(name: &str) -> Option<FileKind> {
+    match name {
+        "log-writer" | "log-files" => Some(FileKind::Log),
+        "checkpoint" => Some(FileKind::State),
+        "snapshot" => Some(FileKind::Snapshots),
+        _ => None,
+    }
+}
+
+/// A task whose syncs take effect when they end.
+pub(super) struct Worker {
+    world: World,
+    disk: SimDisk,
+    kind: FileKind,
+    task: BoxFuture<'static, ()>,
+    /// Ends with the sync in progress.
+    sync: Option<BoxFuture<'static, ()>>,
+}
+
+impl Worker {
+    pub fn new(world: &World, disk: &SimDisk, kind: FileKind, task: BoxFuture<'static, ()>) -> Arc<Mutex<Worker>> {
+        Arc::new(Mutex::new(Worker {
+            world: world.clone(),
+            disk: disk.clone(),
+            kind,
+            task,
+            sync: None,
+        }))
+    }
+
+    pub async fn run(worker: Arc<Mutex<Worker>>) {
+        poll_fn(|context| worker.lock().poll(context)).await;
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            let begin = || clock::sleep_until(&self.world, self.disk.sync_end(self.kind));
+            ready!(self.sync.get_or_insert_with(begin).as_mut().poll(context));
+            self.sync = None;
+            // A stall that began meanwhile holds this sync too.
+            if self.disk.stalled_until(self.kind) <= self.world.now() {
+                let step = || self.task.as_mut().poll(context);
+                return self.disk.after_waiting(SyncOutcome::Completes, step);
+            }
+        }
+    }
+
+    /// Performs the writes that precede the sync in progress, if there is one. The worker must not run again.
+    pub fn interrupt(&mut self) {
+        if self.sync.take().is_some() {
+            let step = || self.task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            let _ = self.disk.after_waiting(SyncOutcome::Interrupted, step);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use environment::Disk;
+
+    use super::super::{Birth, Dice, Host, Life, MILLISECOND, NodeClock, SECOND, SimNetwork, Step, Trace};
+    use super::*;
+
+    /// Starts a write and a sync of a stalled log segment, and runs until `end`.
+    fn write_stalled(end: u64) -> (Life, SimDisk) {
+        let (world, dice) = (World::new(1, Trace::new(false)), Dice::new(1, "test"));
+        let disk = SimDisk::new(&world, dice.clone());
+        let birth = Birth {
+            host: Host(1),
+            dice: dice.clone(),
+            clock: NodeClock::new(world.clone(), 0),
+            disk: &disk,
+            network: &SimNetwork::new(&world, dice),
+        };
+        let life = Life::begin(&world, birth);
+        let files = &life.environment.disk;
+        files.create_dir_all(Path::new("/log")).expect("a directory");
+        let file = files.create_new(Path::new("/log/1.log")).expect("a file");
+        disk.stall(FileKind::Log, SECOND);
+        life.environment.spawn_worker("log-writer", async move {
+            file.write_all_at(b"entry", 0).and_then(|()| file.sync_data()).ok();
+        });
+        while world.step(end) != Step::Nothing {}
+        (life, disk)
+    }
+
+    fn durable(disk: &SimDisk) -> Vec<u8> {
+        disk.with_durable(|durable| durable.read(1, 0..100).into_owned())
+    }
+
+    #[test]
+    fn sync_takes_effect_when_it_ends() {
+        assert_eq!(durable(&write_stalled(999 * MILLISECOND).1), b"");
+        assert_eq!(durable(&write_stalled(1001 * MILLISECOND).1), b"entry");
+    }
+
+    #[test]
+    fn crash_during_sync_leaves_cached_write() {
+        let (life, disk) = write_stalled(500 * MILLISECOND);
+        life.end();
+        let file = disk.of_life(Arc::default()).open(Path::new("/log/1.log"));
+        assert_eq!(file.and_then(|file| file.len()).expect("the file"), 5);
+        assert_eq!(durable(&disk), b"");
+    }
+}
