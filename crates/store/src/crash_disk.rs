@@ -29,6 +29,8 @@ struct Inner {
 #[derive(Default)]
 struct State {
     directories: BTreeSet<PathBuf>,
+    /// Directories whose parent was not synced since they were created.
+    unsynced_directories: BTreeSet<PathBuf>,
     /// Names as they are, and as they would be after a crash.
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
@@ -160,6 +162,7 @@ impl CrashDisk {
         let state = self.inner.state.lock();
         CrashDisk::of(State {
             directories: state.directories.clone(),
+            unsynced_directories: state.unsynced_directories.clone(),
             names: state.names.clone(),
             durable_names: state.durable_names.clone(),
             files: state.files.clone(),
@@ -181,6 +184,15 @@ impl CrashDisk {
         for file in &mut self.inner.state.lock().files {
             file.pending.clear();
         }
+    }
+
+    /// Returns the files and directories whose names a power loss could remove, sorted.
+    pub fn unsynced_entries(&self) -> Vec<PathBuf> {
+        let state = self.inner.state.lock();
+        let is_unsynced = |name: &&PathBuf| state.names.get(*name) != state.durable_names.get(*name);
+        let files = state.names.keys().filter(is_unsynced);
+        let entries: BTreeSet<_> = files.chain(&state.unsynced_directories).cloned().collect();
+        entries.into_iter().collect()
     }
 
     /// The whole of a file.
@@ -353,7 +365,11 @@ impl Disk for CrashDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut state = self.inner.state.lock();
-        state.directories.extend(path.ancestors().map(Path::to_owned));
+        for directory in path.ancestors() {
+            if state.directories.insert(directory.to_owned()) && directory.parent().is_some() {
+                state.unsynced_directories.insert(directory.to_owned());
+            }
+        }
         Ok(())
     }
 
@@ -379,6 +395,7 @@ impl Disk for CrashDisk {
         // Simpler than life: no file without a directory comes back.
         state.durable_names.retain(|name, _| !name.starts_with(path));
         state.directories.retain(|name| !name.starts_with(path));
+        state.unsynced_directories.retain(|name| !name.starts_with(path));
         Ok(())
     }
 
@@ -405,6 +422,7 @@ impl Disk for CrashDisk {
         let mut state = self.inner.state.lock();
         state.check()?;
         let state = &mut *state;
+        state.unsynced_directories.retain(|name| name.parent() != Some(path));
         state.durable_names.retain(|name, _| name.parent() != Some(path));
         let within = state.names.iter().filter(|(name, _)| name.parent() == Some(path));
         state

@@ -28,6 +28,7 @@
 //! # Ok::<(), store::state::Error>(())
 //! ```
 
+pub mod durable;
 mod entry_txn;
 pub mod format;
 pub mod limits;
