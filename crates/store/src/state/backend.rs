@@ -67,6 +67,8 @@ pub trait Backend: Send + Sync {
     fn rows_about(&self) -> u64;
 
     /// All rows as they are now, whatever is written later. Holding it keeps what it shows from being given back.
+    ///
+    /// Must not be called during a [`Backend::write`]: fjall's background thread can expose a part of that batch.
     fn view(&self) -> Arc<dyn View>;
 
     /// Reads again, from the disk and past every cache, the files that never change once they are written, and compares

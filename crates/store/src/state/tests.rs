@@ -11,6 +11,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::format;
 
+mod failures;
 mod removed;
 mod twin;
 

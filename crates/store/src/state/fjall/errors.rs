@@ -1,0 +1,128 @@
+//! Classifies fjall's failures. [`Error::Damaged`] makes the node discard and rebuild its state, so it is reserved for
+//! evidence that the stored bytes are wrong.
+
+use std::io::ErrorKind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+
+use fjall::LsmError;
+
+use super::recover::VERSION_FILE;
+use crate::state::Error;
+
+/// The highest store version that this release of fjall can read.
+const FJALL_VERSION: u8 = 3;
+
+/// Calls into fjall and classifies its error or panic.
+///
+/// fjall returns operating system errors as values, and panics only while it decodes bytes in memory or finds a lock
+/// poisoned by such a panic. A panic therefore means damage, whatever its message says. `call` must not run the caller's
+/// code, whose panics say nothing about the store.
+pub(super) fn guarded<T>(directory: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<T, Error> {
+    match catch_unwind(AssertUnwindSafe(call)) {
+        Ok(result) => result.map_err(|error| classify(directory, &error)),
+        Err(panic) => {
+            let message = panic.downcast_ref::<String>().map(String::as_str);
+            let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+            Err(Error::Damaged {
+                directory: directory.to_owned(),
+                detail: format!("the storage engine panicked: {}", message.unwrap_or("no message")),
+            })
+        }
+    }
+}
+
+fn classify(directory: &Path, error: &fjall::Error) -> Error {
+    let is_damage = match error {
+        fjall::Error::Io(io) | fjall::Error::Storage(LsmError::Io(io)) => is_damage(io.kind()),
+        fjall::Error::InvalidVersion(_) => !is_newer(directory),
+        fjall::Error::JournalRecovery(_)
+        | fjall::Error::Decompress(_)
+        | fjall::Error::InvalidTrailer
+        | fjall::Error::InvalidTag(_)
+        | fjall::Error::Unrecoverable
+        | fjall::Error::Storage(
+            LsmError::Decompress(_)
+            | LsmError::InvalidVersion(_)
+            | LsmError::Unrecoverable
+            | LsmError::ChecksumMismatch { .. }
+            | LsmError::InvalidTag(_)
+            | LsmError::InvalidTrailer
+            | LsmError::InvalidHeader(_)
+            | LsmError::Utf8(_),
+        ) => true,
+        // `Locked`, `Poisoned`, `KeyspaceDeleted`, and any variant that a later fjall adds.
+        _ => false,
+    };
+    let (directory, detail) = (directory.to_owned(), error.to_string());
+    if is_damage {
+        Error::Damaged { directory, detail }
+    } else {
+        Error::Store { directory, detail }
+    }
+}
+
+/// Returns whether a file is missing, truncated or of the wrong type. Other I/O errors, such as a failing disk or a lack of
+/// file descriptors, memory or space, say nothing about the stored bytes.
+fn is_damage(kind: ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::UnexpectedEof
+            | ErrorKind::InvalidData
+            // A seek to before the start of a truncated file.
+            | ErrorKind::InvalidInput
+            | ErrorKind::NotFound
+            | ErrorKind::AlreadyExists
+            | ErrorKind::IsADirectory
+            | ErrorKind::NotADirectory
+    )
+}
+
+/// Returns whether a later fjall created the store. fjall reports that and a corrupt marker as the same error.
+pub(super) fn is_newer(directory: &Path) -> bool {
+    let version = std::fs::read(directory.join(VERSION_FILE)).unwrap_or_default();
+    matches!(version[..], [b'F', b'J', b'L', number] if number > FJALL_VERSION)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    fn is_damaged(call: impl FnOnce() -> fjall::Result<()>) -> bool {
+        matches!(guarded(Path::new("nowhere"), call), Err(Error::Damaged { .. }))
+    }
+
+    #[test]
+    fn resource_exhaustion_is_not_damage() {
+        let check = |code| {
+            let io = || io::Error::from_raw_os_error(code);
+            [fjall::Error::Io(io()), LsmError::Io(io()).into()].map(|error| is_damaged(|| Err(error)))
+        };
+        // ENOSPC, EDQUOT, EMFILE, ENFILE, ENOMEM, EINTR, EAGAIN, EIO on Linux.
+        for code in [28, 122, 24, 23, 12, 4, 11, 5] {
+            assert_eq!(check(code), [false; 2], "{code}");
+        }
+        // ENOENT, EEXIST, ENOTDIR, EISDIR, EINVAL.
+        for code in [2, 17, 20, 21, 22] {
+            assert_eq!(check(code), [true; 2], "{code}");
+        }
+    }
+
+    #[test]
+    fn only_decoding_errors_are_damage() {
+        use fjall::Error::{InvalidTrailer, KeyspaceDeleted, Locked, Poisoned};
+        for error in [Locked, Poisoned, KeyspaceDeleted] {
+            assert!(!is_damaged(|| Err(error)));
+        }
+        for error in [InvalidTrailer, LsmError::InvalidHeader("Block").into()] {
+            assert!(is_damaged(|| Err(error)));
+        }
+    }
+
+    #[test]
+    fn panic_message_is_not_parsed() {
+        assert!(is_damaged(|| panic!("{:?}", io::Error::from_raw_os_error(28))));
+    }
+}
