@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use environment::Environment;
 use environment::channel::oneshot;
-use environment::{Disk, Environment};
 use machine::{GroupId, Index, Level, Row, TableId, Term};
 use store::format::identity;
 use store::log::{self, Identity, Log, LogOptions, Vote};
@@ -101,14 +101,19 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
     let level = load_state(site, reader, generation)?;
     // A binary that does not know it must not take the state for damaged.
     identity::raise(disk, data, level).map_err(|error| error.to_string())?;
-    streams::place(disk, &data.join("streams"), &header.streams, &bundle.streams).map_err(|error| error.to_string())?;
+    let snapshots = Snapshots::open(site.environment.disk.clone(), &data.join("snapshots"));
+    let snapshots = snapshots.map_err(|error| error.to_string())?;
+    place_streams(site, &snapshots, bundle, &header)?;
     continue_log(site, header.index, header.term, fate).await?;
     site.condition.note(|notes| {
         notes.generation = generation;
         notes.repair = None;
     })?;
     // Only now: up to here a crash begins again with the bundle as it was.
-    adopt(site, bundle, header.index)?;
+    if bundle.snapshot != snapshots.path(header.index) {
+        let adopted = snapshots.adopt(&bundle.snapshot, header.index);
+        adopted.map_err(|error| error.to_string())?;
+    }
     // What is left of what was before is of no use; if it cannot be removed, it only takes room.
     disk.remove_dir_all(&site.condition.state_directory(before)).ok();
     disk.remove_dir_all(&data.join(INCOMING)).ok();
@@ -144,6 +149,15 @@ fn load_state(site: &Site<'_>, reader: Reader, generation: u64) -> Result<Level,
     batch.extend(own_rows(&members, &sums));
     backend.write(batch).map_err(|error| error.to_string())?;
     Ok(level)
+}
+
+/// Replaces the streams with those of the snapshot, keeping the segments that are already in place.
+fn place_streams(site: &Site<'_>, snapshots: &Snapshots, bundle: &Bundle, header: &Header) -> Result<(), String> {
+    // This node's own snapshot was made after the segments that it lists were synced.
+    let (own, _) = snapshots.newest().map_err(|error| error.to_string())?;
+    let synced = own.map(|own| own.streams).unwrap_or_default();
+    let (disk, directory) = (&*site.environment.disk, site.condition.data().join("streams"));
+    streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(|error| error.to_string())
 }
 
 /// Up to where this node's own log was purged.
@@ -192,17 +206,4 @@ pub async fn wait_for(ask: impl FnOnce(log::Flushed)) -> Result<(), String> {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err("the log has stopped".to_owned()),
     }
-}
-
-/// The snapshot becomes one of this node's own.
-fn adopt(site: &Site<'_>, bundle: &Bundle, index: Index) -> Result<(), String> {
-    let disk: &Arc<dyn Disk> = &site.environment.disk;
-    let directory = site.condition.data().join("snapshots");
-    let snapshots = Snapshots::open(disk.clone(), &directory).map_err(|error| error.to_string())?;
-    if bundle.snapshot != snapshots.path(index) {
-        snapshots
-            .adopt(&bundle.snapshot, index)
-            .map_err(|error| error.to_string())?;
-    }
-    Ok(())
 }

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::segment::{self, path};
 use super::{Error, Streams, check_name, trim};
+use crate::durable;
 use crate::limits::STREAM_READ_BYTES;
 use crate::snapshot::{SegmentExtent, StreamExtent};
 
@@ -155,6 +156,9 @@ pub fn missing(
 /// Makes `directory` hold the segments that `wanted` names and no other: those that are missing come from `from`, where
 /// they lie in the same way, and are moved. May be done again after a crash. Blocks.
 ///
+/// `synced` lists what is known to be durable in `directory`. Any other bytes that are kept there are rewritten, because a
+/// failed fsync may have left them in the page cache only. Segments in `from` must be durable.
+///
 /// # Errors
 /// [`Error::Disk`], [`Error::Name`]; [`Error::Damaged`] when a segment is in neither place.
 pub fn place(
@@ -162,8 +166,10 @@ pub fn place(
     directory: &Path,
     wanted: &BTreeMap<String, StreamExtent>,
     from: &Path,
+    synced: &BTreeMap<String, StreamExtent>,
 ) -> Result<(), Error> {
     disk.create_dir_all(directory).map_err(Error::disk(directory))?;
+    durable::sync_parent(disk, directory).map_err(Error::disk(directory))?;
     for entry in disk.list(directory).map_err(Error::disk(directory))? {
         let name = entry
             .path
@@ -190,7 +196,15 @@ pub fn place(
                 disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?;
             }
         }
+        let synced = synced.get(stream).map_or(&[][..], |extent| &extent.segments);
         for segment in &extent.segments {
+            let known = synced.iter().find(|known| known.base == segment.base);
+            let unsynced = known.map_or(0, |known| known.bytes)..segment.bytes;
+            let path = path(&home, segment.base);
+            if !unsynced.is_empty() && disk.exists(&path).map_err(Error::disk(&path))? {
+                let rewritten = disk.open(&path).and_then(|file| durable::rewrite(&*file, unsynced));
+                rewritten.map_err(Error::disk(&path))?;
+            }
             place_one(disk, &home, segment, &segment_path(from, stream, segment.base))?;
         }
         disk.sync_dir(&home).map_err(Error::disk(&home))?;

@@ -32,6 +32,7 @@ pub use reader::{SegmentSpan, StreamReader, StreamSpan};
 pub use sync::SyncJob;
 pub use trim::{Removal, Trimmed};
 
+use crate::durable;
 use crate::limits::{STREAM_SEGMENT_BYTES, STREAMS_OPEN_MAX};
 use reader::{Extent, Published, Shared};
 use segment::{HEADER_BYTES, Index, Segment};
@@ -122,9 +123,7 @@ impl Streams {
     ) -> Result<Streams, Error> {
         let disk = environment.disk.clone();
         disk.create_dir_all(directory).map_err(Error::disk(directory))?;
-        if let Some(parent) = directory.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            disk.sync_dir(parent).map_err(Error::disk(parent))?;
-        }
+        durable::sync_parent(&*disk, directory).map_err(Error::disk(directory))?;
         recover::remove_unnamed(&*disk, directory, positions)?;
         let shared = Arc::new(Shared {
             disk: disk.clone(),

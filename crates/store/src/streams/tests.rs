@@ -532,11 +532,47 @@ async fn segments_are_listed_found_missing_and_put_in_place() {
     disk_of.create_dir_all(&from.join(STREAM)).unwrap();
     disk_of.rename(&to, &segment_path(from, STREAM, moved.base)).unwrap();
     assert_eq!(missing(disk_of, home, &wanted).unwrap(), [(STREAM.to_owned(), moved)]);
-    place(disk_of, home, &wanted, from).unwrap();
+    place(disk_of, home, &wanted, from, &BTreeMap::new()).unwrap();
     // A second time changes nothing.
-    place(disk_of, home, &wanted, from).unwrap();
+    place(disk_of, home, &wanted, from, &BTreeMap::new()).unwrap();
     assert_eq!(files(&disk), before);
     let streams = open(&disk, &[(STREAM, 300)]).unwrap();
+    assert_eq!(all(&streams.reader(), STREAM, 1000), expected(0..300));
+}
+
+#[tokio::test]
+async fn placed_segments_survive_failed_fsync() {
+    for is_partly_known in [false, true] {
+        let disk = CrashDisk::default();
+        let extents = |streams: &Streams| streams.listing().extents(&disk, &mut KnownDigests::default()).unwrap();
+        let mut streams = open(&disk, &[]).unwrap();
+        fill(&mut streams, STREAM, 99);
+        streams.sync().unwrap();
+        let mut synced = extents(&streams);
+        synced.retain(|_, _| is_partly_known);
+        fill(&mut streams, STREAM, 300);
+        disk.mark_pages_clean();
+        let wanted = extents(&streams);
+        drop(streams);
+        place(&disk, Path::new(DIRECTORY), &wanted, Path::new("incoming"), &synced).unwrap();
+        let streams = open(&disk.crash(&mut Dice(1)), &[(STREAM, 300)]).unwrap();
+        assert_eq!(all(&streams.reader(), STREAM, 1000), expected(0..300));
+    }
+}
+
+#[tokio::test]
+async fn replay_rewrites_events_after_failed_fsync() {
+    let disk = CrashDisk::default();
+    let mut streams = open(&disk, &[]).unwrap();
+    fill(&mut streams, STREAM, 99);
+    streams.sync().unwrap();
+    fill(&mut streams, STREAM, 300);
+    disk.mark_pages_clean();
+    let restarted = disk.kill();
+    let mut streams = open(&restarted, &[(STREAM, 99)]).unwrap();
+    fill(&mut streams, STREAM, 300);
+    streams.sync().unwrap();
+    let streams = open(&restarted.crash(&mut Dice(1)), &[(STREAM, 300)]).unwrap();
     assert_eq!(all(&streams.reader(), STREAM, 1000), expected(0..300));
 }
 

@@ -194,7 +194,7 @@ async fn a_snapshot_of_a_trimmed_stream_is_put_in_place() {
     let there = segment_path(home, STREAM, moved.base);
     let on_its_way = segment_path(from, STREAM, moved.base);
     environment.disk.rename(&there, &on_its_way).unwrap();
-    place(&*environment.disk, home, &wanted, from).unwrap();
+    place(&*environment.disk, home, &wanted, from, &BTreeMap::new()).unwrap();
     assert_eq!(bases(&disk), all[2..]);
     let streams = open_at(&disk, all[2] + 1, 300).unwrap();
     assert_eq!(from_start(&streams.reader()), expected(all[2] + 1..300));
