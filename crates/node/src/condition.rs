@@ -141,7 +141,9 @@ impl Condition {
     /// The node went another way than the others: nor can its own snapshots be trusted.
     pub fn diverged(&self, reason: &str) {
         let snapshots = self.0.data.join("snapshots");
-        match self.0.disk.remove_dir_all(&snapshots) {
+        // The removal must be durable before the rebuild is noted, or the rebuild could start from a diverged snapshot.
+        let removed = self.0.disk.remove_dir_all(&snapshots);
+        match removed.and_then(|()| self.0.disk.sync_dir(&self.0.data)) {
             Ok(()) => self.damaged(reason),
             Err(error) => self.end(Ending::Stop(format!(
                 "{reason}; and its snapshots could not be removed: {}: {error}",

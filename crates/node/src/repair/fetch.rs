@@ -8,7 +8,7 @@ use environment::{Disk, Environment, Stream, timeout};
 use machine::codec::Codec;
 use machine::{Index, NodeId, Term};
 use store::snapshot::{Header, SegmentExtent};
-use store::streams;
+use store::{durable, streams};
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
@@ -203,19 +203,7 @@ fn check_room(disk: &dyn Disk, path: &Path) -> Result<(), String> {
 /// # Errors
 /// The disk failed.
 pub fn settle(disk: &dyn Disk, data: &Path) -> Result<(), String> {
-    let sync = |path: &Path| {
-        disk.sync_dir(path)
-            .map_err(|error| format!("{}: {error}", path.display()))
-    };
     let incoming = data.join(INCOMING);
-    let streams = Bundle::at(&incoming).streams;
-    let text = |error: std::io::Error| error.to_string();
-    if disk.exists(&streams).map_err(text)? {
-        for entry in disk.list(&streams).map_err(text)? {
-            sync(&entry.path)?;
-        }
-        sync(&streams)?;
-    }
-    sync(&incoming)?;
-    sync(data)
+    let synced = durable::sync_tree(disk, &incoming).and_then(|()| disk.sync_dir(data));
+    synced.map_err(|error| format!("{}: {error}", incoming.display()))
 }

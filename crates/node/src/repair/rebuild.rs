@@ -93,6 +93,8 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
     if disk.exists(&fresh).map_err(text)? {
         disk.remove_dir_all(&fresh).map_err(text)?;
     }
+    // A partly installed state must not reappear after the notes refer to its directory.
+    disk.sync_dir(data).map_err(text)?;
     site.condition.note(|notes| {
         notes.generation = before + 1;
         notes.repair = None;

@@ -5,6 +5,7 @@ use std::path::Path;
 use environment::channel::mpsc;
 use environment::{Disk, Environment, FileLock, Listener};
 use machine::{Machine, NodeId, StateError};
+use store::durable;
 use store::format::identity::StoredIdentity;
 use store::format::{Repair, copied};
 use store::log::{self, Identity, Log};
@@ -80,6 +81,13 @@ fn lock(disk: &dyn Disk, data: &Path) -> Result<Box<dyn FileLock>, StartError> {
     })
 }
 
+/// Syncs the data directory and the path to it. The directory may be new, or the previous process may have replaced the
+/// identity or the notes and ended before it synced the rename.
+fn sync_data_directory(disk: &dyn Disk, data: &Path) -> Result<(), StartError> {
+    let synced = disk.sync_dir(data).and_then(|()| durable::sync_ancestors(disk, data));
+    synced.map_err(|error| StartError::Store(format!("cannot sync {}: {error}", data.display())))
+}
+
 /// Opens everything; waits where the disk has no room, and rebuilds what cannot be trusted.
 pub async fn open(
     config: &Config,
@@ -92,6 +100,7 @@ pub async fn open(
     require_no_copy(config, environment)?;
     private::close(&*disk, &config.data);
     wait_for_room(config, environment).await;
+    sync_data_directory(&*disk, &config.data)?;
     let (identity, founding) = identity::of(config, environment, listener).await?;
     let read = Condition::read(disk, &config.data);
     let (condition, endings) = read.map_err(|error| StartError::Store(unusable(&error)))?;

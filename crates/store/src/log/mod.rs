@@ -540,10 +540,9 @@ impl Extent {
 
 fn create_directory(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(), Error> {
     disk.create_dir_all(directory).map_err(Error::disk(directory))?;
-    match directory.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        Some(parent) => disk.sync_dir(parent).map_err(Error::disk(parent)),
-        None => Ok(()),
-    }
+    // The previous process may have created or removed a file here and ended before it synced the directory.
+    disk.sync_dir(directory).map_err(Error::disk(directory))?;
+    crate::durable::sync_parent(disk, directory).map_err(Error::disk(directory))
 }
 
 /// It is there before the first record. A node that has lost it may have promised its vote, and must not give it again.

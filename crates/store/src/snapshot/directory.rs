@@ -6,6 +6,7 @@ use environment::Disk;
 use machine::Index;
 
 use super::{Error, Header, Reader};
+use crate::durable;
 
 /// The snapshot within a bundle.
 pub const SNAPSHOT_FILE: &str = "snapshot";
@@ -31,6 +32,9 @@ impl Snapshots {
                 disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?;
             }
         }
+        // The previous process may have renamed a snapshot without syncing, and the log is purged on the strength of it.
+        disk.sync_dir(directory).map_err(Error::disk(directory))?;
+        durable::sync_parent(&*disk, directory).map_err(Error::disk(directory))?;
         Ok(Snapshots {
             disk,
             directory: directory.to_owned(),

@@ -220,3 +220,16 @@ mod hostile {
         }
     }
 }
+
+#[test]
+fn open_syncs_existing_snapshots() {
+    use environment::Disk;
+
+    let (disk, directory) = (crate::crash_disk::CrashDisk::default(), Path::new("/snapshots"));
+    disk.create_dir_all(directory).unwrap();
+    disk.create_new(&directory.join("00000000000000000007.snapshot"))
+        .unwrap();
+    let snapshots = Snapshots::open(Arc::new(disk.clone()), directory).unwrap();
+    assert_eq!(snapshots.list().unwrap(), [Index(7)]);
+    assert!(disk.unsynced_entries().is_empty());
+}
