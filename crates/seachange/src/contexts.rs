@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::durable_file;
 use crate::exit::Stopped;
 use crate::signing_in::Credentials;
 
@@ -91,8 +92,9 @@ impl Contexts {
         std::fs::create_dir_all(home)?;
         let mut file = tempfile::NamedTempFile::new_in(home)?;
         file.write_all(toml::to_string(self)?.as_bytes())?;
-        file.persist(path)?;
-        Ok(())
+        // The contents must be durable before the rename replaces the previous file.
+        file.as_file().sync_all()?;
+        Ok(durable_file::sync(&file.persist(path)?, path)?)
     }
 
     /// The one of that name.

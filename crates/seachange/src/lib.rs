@@ -11,6 +11,7 @@ pub mod contexts;
 pub mod demo;
 pub mod departed;
 pub mod doctor;
+mod durable_file;
 pub mod exit;
 mod gateway;
 pub mod interrupt;

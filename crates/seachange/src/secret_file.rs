@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 
 use crate::exit::Stopped;
-use crate::output;
+use crate::{durable_file, output};
 
 /// Where there is a file, nothing is asked for that could not be kept.
 ///
@@ -32,6 +32,8 @@ pub fn put(path: Option<&Path>, token: &str) -> anyhow::Result<()> {
     // This process writes all of its files so that nobody else can read them.
     let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
     writeln!(file, "{token}")?;
+    // The cluster stores only a hash, so a lost file cannot be recovered.
+    durable_file::sync(&file, path)?;
     output::progress(format!("the token is in {}", path.display()));
     Ok(())
 }

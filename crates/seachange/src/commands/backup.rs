@@ -7,7 +7,7 @@ use anyhow::Context;
 use client::wire::SnapshotRecord;
 use environment::{Disk, Environment};
 use store::snapshot::{Reader, SNAPSHOT_FILE, STREAMS_DIRECTORY};
-use store::streams;
+use store::{durable, streams};
 
 use crate::config::home;
 use crate::connection::{ClusterFlags, Sign, explain};
@@ -113,13 +113,16 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
         })
         .await?;
     }
+    let synced = durable::sync_tree(disk, to).and_then(|()| durable::sync_ancestors(disk, to));
+    synced.with_context(|| format!("cannot sync {}", to.display()))?;
     progress.show(copied, || "checking what was copied".to_owned());
     let rows = check(disk, to)?;
     progress.clear();
     Ok(Taken { snapshot, rows })
 }
 
-/// Copies a file of a snapshot, of that name and length, whose bytes from a position on `piece_at` gives.
+/// Copies a file of a snapshot, of that name and length, whose bytes from a position on `piece_at` gives. Syncs the
+/// file, but not its directory.
 pub(super) async fn copy(
     disk: &dyn Disk,
     to: &Path,
@@ -141,7 +144,6 @@ pub(super) async fn copy(
         at += piece.len() as u64;
     }
     local.sync_data()?;
-    disk.sync_dir(directory)?;
     Ok(())
 }
 

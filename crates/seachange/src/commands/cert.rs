@@ -201,7 +201,7 @@ fn create(path: &Path, text: &str) -> anyhow::Result<()> {
         Stopped::usage(what, "Move what is there away first, or name another --directory.")
     })?;
     file.write_all(text.as_bytes())?;
-    Ok(file.sync_all()?)
+    Ok(crate::durable_file::sync(&file, path)?)
 }
 
 fn refused(error: credentials::Error) -> Stopped {

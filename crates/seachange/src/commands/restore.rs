@@ -65,6 +65,8 @@ impl Arguments {
         let restored = node::restore(&environment, backend, &from, &self.data, ("restored", self.keep_tokens))
             .await
             .map_err(|error| Stopped::failed(format!("cannot restore: {error}"), ""))?;
+        store::durable::sync_ancestors(&*environment.disk, &self.data)
+            .with_context(|| format!("cannot sync the path to {}", self.data.display()))?;
         output::progress(warnings::lost_entries(restored.index.0));
         if let Some(warning) = warnings::reused_ids(restored.level) {
             output::progress(warning);

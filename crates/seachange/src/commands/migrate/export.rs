@@ -1,7 +1,7 @@
 //! `seachange migrate export`: rows as lines of JSON, for whatever reads those.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use client::wire::{Row, RowsParameters};
@@ -56,11 +56,11 @@ impl ExportArguments {
             let all = admin.tables(&self.app).await.map_err(explain)?.tables;
             tables = all.into_iter().map(|table| table.name).collect();
         }
-        let mut out: Box<dyn Write> = match &self.out {
-            Some(path) => {
-                let file = std::fs::File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-                Box::new(std::io::BufWriter::new(file))
-            }
+        let create =
+            |path: &Path| std::fs::File::create(path).with_context(|| format!("cannot write {}", path.display()));
+        let file = self.out.as_deref().map(create).transpose()?;
+        let mut out: Box<dyn Write> = match &file {
+            Some(file) => Box::new(std::io::BufWriter::new(file)),
             None => Box::new(std::io::BufWriter::new(std::io::stdout())),
         };
         let mut count = 0_u64;
@@ -84,7 +84,8 @@ impl ExportArguments {
             }
         }
         out.flush()?;
-        if let Some(path) = &self.out {
+        if let Some((file, path)) = file.as_ref().zip(self.out.as_ref()) {
+            crate::durable_file::sync(file, path).with_context(|| format!("cannot write {}", path.display()))?;
             output::progress(format!("{} rows are in {}", output::grouped(count), path.display()));
         }
         Ok(())

@@ -42,7 +42,7 @@ impl Place {
             let remedy = "Name a directory that is new or empty.";
             return Err(Stopped::failed(format!("{} is not empty", directory.display()), remedy).into());
         }
-        disk.create_dir_all(&directory)?;
+        store::durable::create_dir_all(&**disk, &directory)?;
         let lock = disk.lock(&directory.join(LOCK)).map_err(|error| {
             let what = format!("{} is in use: {error}", directory.display());
             Stopped::failed(what, "Name a directory that is new or empty.")

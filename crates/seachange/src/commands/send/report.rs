@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -62,7 +62,7 @@ pub(super) struct Report {
     pub(super) summary: Summary,
     wrongs: Vec<Wrong>,
     wrong_count: u64,
-    rejects: Option<BufWriter<File>>,
+    rejects: Option<(BufWriter<File>, PathBuf)>,
 }
 
 impl Report {
@@ -70,7 +70,7 @@ impl Report {
     pub(super) fn new(rejects: Option<&Path>) -> Result<Report, Stopped> {
         let open = |path: &Path| {
             let file = File::options().append(true).create(true).open(path);
-            file.map(BufWriter::new)
+            file.map(|file| (BufWriter::new(file), path.to_owned()))
                 .map_err(|error| Stopped::failed(format!("cannot write {}: {error}", path.display()), ""))
         };
         Ok(Report {
@@ -119,7 +119,7 @@ impl Report {
 
     fn name(&mut self, line: u64, code: &'static str, detail: String, payload: Option<&Bytes>) -> std::io::Result<()> {
         let wrong = Wrong { line, code, detail };
-        if let Some(rejects) = &mut self.rejects {
+        if let Some((rejects, _)) = &mut self.rejects {
             let json = payload.and_then(|payload| serde_json::from_slice(payload).ok());
             let text = payload.filter(|_| json.is_none());
             let reject = Reject {
@@ -158,8 +158,9 @@ impl Report {
             };
             output::progress(format!("and {} lines more{all}", output::grouped(others)));
         }
-        if let Some(rejects) = &mut self.rejects {
+        if let Some((rejects, path)) = &mut self.rejects {
             rejects.flush()?;
+            crate::durable_file::sync(rejects.get_ref(), path)?;
         }
         match json {
             true => output::json(&self.summary),
@@ -229,7 +230,7 @@ mod tests {
                 .unwrap();
         }
         assert_eq!((report.wrongs.len(), report.wrong_count), (NAMED_MAX, 20));
-        report.rejects.take().unwrap().flush().unwrap();
+        report.rejects.take().unwrap().0.flush().unwrap();
         let written = std::fs::read_to_string(&path).unwrap();
         assert_eq!(written.lines().count(), 20);
         let mut lines = written.lines();
