@@ -198,6 +198,8 @@ pub const SNAPSHOT_LARGE_BYTES: u64 = 64 << 20;
 /// Entries that are kept in the log behind the newest snapshot, unless options say otherwise: a node that was away for no
 /// longer needs no snapshot.
 pub const LOG_KEEP_ENTRIES: u64 = 10_000;
+/// Lower bound of the byte limit on those entries. It equals the smallest log segment, the unit in which space is freed.
+pub const LOG_KEEP_BYTES_MIN: u64 = 8 << 20;
 /// Bytes of the snapshot from before a change and of the log behind it that are kept for replay, unless options say otherwise.
 pub const REPLAY_KEEP_BYTES: u64 = 1 << 30;
 /// Entries that are purged from the log at once, at least.

@@ -122,6 +122,9 @@ impl Keeper {
         for error in wrong {
             warn!(%error, "a snapshot cannot be used and will be made anew");
         }
+        // The size only paces the next snapshot, so a failure to read it is not an error.
+        let file = newest.as_ref().map(|header| disk.open(&snapshots.path(header.index)));
+        let made_bytes = file.and_then(|file| file.ok()?.len().ok()).unwrap_or(0);
         Ok(Keeper(Arc::new(Shared {
             disk,
             cluster,
@@ -132,7 +135,7 @@ impl Keeper {
             read: Mutex::default(),
             held: Mutex::default(),
             making: Mutex::default(),
-            made_bytes: AtomicU64::default(),
+            made_bytes: AtomicU64::new(made_bytes),
         })))
     }
 
@@ -170,7 +173,7 @@ impl Keeper {
         Ok(all)
     }
 
-    /// Bytes of the one that was made last since the node started; 0 before that.
+    /// Returns the size in bytes of the newest snapshot file, or 0 without a snapshot.
     pub fn made_bytes(&self) -> u64 {
         self.0.made_bytes.load(Ordering::Relaxed)
     }

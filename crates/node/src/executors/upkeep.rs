@@ -1,6 +1,7 @@
 //! What a node does for itself beside its work: snapshots, so that the log can be purged; scans of what lies on disk; and
 //! the notes that must be right when nothing else can be read.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use machine::{Catalog, Index, Setting};
 use tracing::{info, warn};
 
 use super::Hands;
-use crate::limits::{SNAPSHOT_LARGE_BYTES, UPKEEP_INTERVAL};
+use crate::limits::{LOG_KEEP_BYTES_MIN, SNAPSHOT_LARGE_BYTES, UPKEEP_INTERVAL};
 use crate::snapshots::Trouble;
 use crate::upkeep::STOPPING;
 
@@ -24,17 +25,30 @@ impl Hands {
 
 /// Makes a snapshot whenever enough was applied since the last one, and lets the log go that it replaces.
 pub async fn make_snapshots(hands: Hands) {
-    let (mut last, mut last_bytes) = (0, 0);
+    let keeper = hands.upkeep.keeper();
+    // The newest snapshot that Raft knows about.
+    let mut snapshot = keeper.newest().map(|header| header.index).unwrap_or_default();
+    let mut snapshot_bytes = keeper.made_bytes();
+    // Entries from before the restart count too. Otherwise a node that restarts often would never purge its log.
+    let mut pending_bytes = hands.log.bytes_between(snapshot, hands.published.facts().applied);
+    let mut counted = hands.applied_bytes.load(Ordering::Relaxed);
     while hands.pause(UPKEEP_INTERVAL).await {
         let applied = hands.applied_bytes.load(Ordering::Relaxed);
+        pending_bytes += applied - std::mem::replace(&mut counted, applied);
         let set = hands.published.catalog().setting(Setting::SnapshotLogBytes);
-        let asked_for = set.unwrap_or(hands.options.snapshot_log_bytes);
-        if applied - last < log_before_the_next(asked_for, last_bytes) {
+        let interval_bytes = log_before_the_next(set.unwrap_or(hands.options.snapshot_log_bytes), snapshot_bytes);
+        // Raft applies the limit in entries itself. It learns of a snapshot asynchronously, hence the check in every round.
+        let purged = hands.log.purged().map(|(purged, _)| purged).unwrap_or_default();
+        let bytes_after = |index| hands.log.bytes_between(index, snapshot);
+        if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
+            hands.group.purge(through).await;
+        }
+        if pending_bytes < interval_bytes {
             continue;
         }
         match hands.upkeep.make().await {
-            Ok(_) => {
-                (last, last_bytes) = (applied, hands.upkeep.keeper().made_bytes());
+            Ok(header) => {
+                (snapshot, snapshot_bytes, pending_bytes) = (header.index, keeper.made_bytes(), 0);
                 hands.group.snapshot_made().await;
             }
             Err(error) if error == STOPPING && hands.published.stop.is_closed() => return,
@@ -42,6 +56,28 @@ pub async fn make_snapshots(hands: Hands) {
             Err(error) => warn!(error, "no snapshot could be made, and the log is kept"),
         }
     }
+}
+
+/// Returns the lowest index to purge through so that the log before the snapshot fits its byte limit, or `None` if it fits.
+///
+/// `retained` runs from the last purged entry to the snapshot, and `bytes_after` measures from an entry to the snapshot.
+/// The limit is one snapshot interval. It grows with the state, because a follower needs longer to fetch a large snapshot
+/// and must still find the entries that follow it.
+fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn(Index) -> u64) -> Option<Index> {
+    let fits = |index| bytes_after(Index(index)) <= interval_bytes.max(LOG_KEEP_BYTES_MIN);
+    let (mut too_early, mut enough) = (retained.start.0, retained.end.0);
+    if retained.is_empty() || fits(too_early) {
+        return None;
+    }
+    while enough - too_early > 1 {
+        let middle = too_early.midpoint(enough);
+        if fits(middle) {
+            enough = middle;
+        } else {
+            too_early = middle;
+        }
+    }
+    Some(Index(enough))
 }
 
 /// Bytes of log after which a snapshot is due, where the last one had so many. Behind a large one half of its own size must have
@@ -131,6 +167,19 @@ pub async fn keep_notes(hands: Hands) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retained_log_is_limited_by_bytes() {
+        // Eight entries fill the minimum, and the snapshot is at entry 100.
+        let bytes_after = |index: Index| (100 - index.0) * (LOG_KEEP_BYTES_MIN / 8);
+        let check = |purged, interval| purge_point(Index(purged)..Index(100), interval, bytes_after).map(|at| at.0);
+        assert_eq!(check(0, 1), Some(92));
+        assert_eq!(check(91, LOG_KEEP_BYTES_MIN), Some(92));
+        assert_eq!(check(92, 1), None);
+        assert_eq!(check(0, 4 * LOG_KEEP_BYTES_MIN), Some(68));
+        assert_eq!(check(0, u64::MAX), None);
+        assert_eq!(check(120, 1), None);
+    }
 
     #[test]
     fn a_large_snapshot_waits_for_half_its_size_and_a_small_one_for_what_was_asked() {

@@ -1,6 +1,6 @@
 //! Snapshots take the place of a log that was purged.
 
-use machine::{Body, ChangeStep, Consistency, Index, Step, Version};
+use machine::{Body, ChangeStep, Consistency, Index, Request, Step, Version};
 
 use crate::copy::take;
 use crate::replay::run;
@@ -191,5 +191,66 @@ async fn replay_can_cross_a_change_for_as_long_as_that_may_take_room() {
         listing.snapshots.iter().all(|snapshot| snapshot.index > switch),
         "{listing:?}"
     );
+    a.node.shutdown().await;
+}
+
+/// Submits a command that is padded to 512 KiB, and returns its index.
+async fn add_large(member: &Member) -> Index {
+    let request = Request {
+        caller: None,
+        claim: None,
+        application: "adder".into(),
+        command: "add".into(),
+        version: 1,
+        payload: ("1".to_owned() + &" ".repeat(512 << 10)).into(),
+    };
+    member.cluster.submit(request).await.expect("it is applied").index
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_entries_are_purged_by_size() {
+    let mut world = World::new();
+    world.upkeep.snapshot_log_bytes = 1;
+    let a = world.start("a", &[1], None).await;
+    let change = world.plan(&[&a], 1).await;
+    world.switched(&a, change).await;
+    let mut indexes = Vec::new();
+    for _ in 0..24 {
+        indexes.push(add_large(&a).await);
+    }
+    // The 8 MiB that are retained hold the last 15 of them.
+    purged(&world, &a, indexes[7]).await;
+    assert!(a.node.log().purged().is_some_and(|(purged, _)| purged < indexes[9]));
+    a.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_interval_spans_restarts() {
+    let mut world = World::new();
+    world.upkeep.snapshot_log_bytes = 768 << 10;
+    let a = world.start("a", &[1], None).await;
+    let change = world.plan(&[&a], 1).await;
+    world.switched(&a, change).await;
+    add_large(&a).await;
+    // The checkpoint keeps the restart from applying the command again.
+    a.node.upkeep().scan().await.expect("the scan succeeds");
+    a.node.shutdown().await;
+    drop(a.cluster);
+    let a = world.start("a", &[1], None).await;
+    world.add(&[&a], 1).await;
+    let index = add_large(&a).await;
+    let is_made = || {
+        a.node
+            .upkeep()
+            .keeper()
+            .newest()
+            .is_some_and(|header| header.index >= index)
+    };
+    let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
+        while !is_made() {
+            world.environment.sleep(std::time::Duration::from_millis(10)).await;
+        }
+    });
+    waited.await.expect("a snapshot is made");
     a.node.shutdown().await;
 }

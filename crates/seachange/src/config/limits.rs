@@ -42,7 +42,8 @@ pub struct LimitsFlags {
     /// Bytes of entries after which the next snapshot is made, and the log before it let go [default: 256MiB]
     #[arg(long, env = "SEACHANGE_SNAPSHOT_LOG_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub snapshot_log_bytes: Option<u64>,
-    /// Entries kept in the log behind the newest snapshot: a node that missed no more needs none [default: 10000]
+    /// Maximum number of log entries retained before the newest snapshot; --snapshot-log-bytes also limits their size
+    /// [default: 10000]
     #[arg(long, env = "SEACHANGE_LOG_KEEP_ENTRIES", value_name = "ENTRIES")]
     pub log_keep_entries: Option<u64>,
     /// Bytes of the snapshot from before a change, and of the log behind it, that are kept for replay; 0 keeps none for that

@@ -365,6 +365,13 @@ impl Log {
         self.shared.memory.lock().bytes_after(index)
     }
 
+    /// Returns the size in bytes of the written records that follow `after`, up to and including `through`.
+    #[must_use]
+    pub fn bytes_between(&self, after: Index, through: Index) -> u64 {
+        let memory = self.shared.memory.lock();
+        memory.bytes_after(after).saturating_sub(memory.bytes_after(through))
+    }
+
     /// What its writer has counted and timed.
     #[must_use]
     pub fn measures(&self) -> &LogMeasures {
