@@ -9,9 +9,10 @@ use tracing::info;
 use super::{Due, Duty, Look};
 use crate::limits::RAISE_LEVEL_AFTER;
 
-/// Since when every member knows the next level.
+/// The next level, and the time at which it became possible. Each level has its own waiting period, because the members
+/// may have learned it later than the previous one.
 #[derive(Default)]
-pub(super) struct Levels(Option<Moment>);
+pub(super) struct Levels(Option<(Level, Moment)>);
 
 impl Duty for Levels {
     fn next(&mut self, look: &Look<'_>) -> Option<Due> {
@@ -25,11 +26,12 @@ impl Duty for Levels {
             self.0 = None;
             return None;
         };
+        self.0.take_if(|(level, _)| *level != next.level);
         if self.0.is_none() {
             let minutes = RAISE_LEVEL_AFTER.as_secs() / 60;
             info!(level = %next.level, minutes, "every member knows the next level: it rises by itself, unless it is held");
         }
-        let since = *self.0.get_or_insert(look.now);
+        let (_, since) = *self.0.get_or_insert((next.level, look.now));
         let is_due = look.now - since >= RAISE_LEVEL_AFTER;
         is_due.then(|| {
             Due::new(
@@ -55,8 +57,9 @@ mod tests {
     use crate::published::Facts;
     use crate::raft::MemberView;
 
-    #[test]
-    fn the_level_rises_once_every_member_has_known_the_next_one_for_long() {
+    /// Returns what is due at `now` in a cluster of two nodes at `level`. The leader knows level 3. The other node has
+    /// registered the level `registered`, and its running binary reports `reported`.
+    fn due_at(levels: &mut Levels, level: u16, (registered, reported): (u16, u16), now: Duration) -> Option<Body> {
         let knows = |level: u16| Node {
             nonce: 1,
             name: "a".into(),
@@ -65,40 +68,52 @@ mod tests {
             level_max: Level(level),
             binary: String::new(),
         };
-        let catalog = |second: u16| Catalog {
+        let catalog = Catalog {
             cluster: machine::ClusterCatalog {
-                level: Level(1),
-                nodes: [(NodeId(1), knows(2)), (NodeId(2), knows(second))].into(),
+                level: Level(level),
+                nodes: [(NodeId(1), knows(3)), (NodeId(2), knows(registered))].into(),
                 ..machine::ClusterCatalog::default()
             },
             voters: [NodeId(1), NodeId(2)].into(),
             ..Catalog::default()
         };
-        let mut levels = Levels::default();
         let member = |node: u64| MemberView {
             node: NodeId(node),
             voter: true,
             matched: None,
             alive: true,
         };
-        let members = [member(1), member(2)];
-        // What node 2 has registered, and what its binary says of itself.
-        let mut due = |second: u16, says: u16, after: Duration| {
-            let facts = Facts {
-                catalog: catalog(second).into(),
-                ..Facts::default()
-            };
-            let look = Look {
-                facts: &facts,
-                members: &members,
-                near: &BTreeSet::new(),
-                levels: &BTreeMap::from([(NodeId(2), Level(says))]),
-                node: NodeId(1),
-                now: Moment::default() + after,
-                log_time: TimeMs(0),
-            };
-            levels.next(&look).map(|due| due.body)
+        let facts = Facts {
+            catalog: catalog.into(),
+            ..Facts::default()
         };
+        let look = Look {
+            facts: &facts,
+            members: &[member(1), member(2)],
+            near: &BTreeSet::new(),
+            levels: &BTreeMap::from([(NodeId(2), Level(reported))]),
+            node: NodeId(1),
+            now: Moment::default() + now,
+            log_time: TimeMs(0),
+        };
+        levels.next(&look).map(|due| due.body)
+    }
+
+    #[test]
+    fn each_level_has_its_own_waiting_period() {
+        let mut levels = Levels::default();
+        let (period, raise) = (RAISE_LEVEL_AFTER, |level| Some(Body::RaiseLevel(Level(level))));
+        assert_eq!(due_at(&mut levels, 1, (2, 2), Duration::ZERO), None);
+        // The other node is upgraded just before level 2 is due.
+        assert_eq!(due_at(&mut levels, 1, (3, 3), period), raise(2));
+        assert_eq!(due_at(&mut levels, 2, (3, 3), period), None);
+        assert_eq!(due_at(&mut levels, 2, (3, 3), period * 2), raise(3));
+    }
+
+    #[test]
+    fn the_level_rises_once_every_member_has_known_the_next_one_for_long() {
+        let mut levels = Levels::default();
+        let mut due = |registered, reported, now| due_at(&mut levels, 1, (registered, reported), now);
         let nearly = RAISE_LEVEL_AFTER - Duration::from_millis(1);
         assert_eq!(due(1, 1, Duration::ZERO), None, "node 2 does not know it");
         assert_eq!(due(2, 2, nearly), None);
