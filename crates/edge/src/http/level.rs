@@ -64,7 +64,8 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
 
 /// Raise the level
 ///
-/// By one, for good: from the next entry on every member does what the new level says, and no older binary can be put back.
+/// Raises the level by one, permanently. The new level applies from the next entry on, and binaries that do not know it can no
+/// longer start. Repeating the request raises the level again if every member knows a higher one.
 #[utoipa::path(
     post, path = "/v1/level/raise", tag = "cluster", operation_id = "raise_level",
     request_body(content = Option<RaiseRequest>, description = "May be left out.", example = json!({"without": ["c"]})),

@@ -12,7 +12,7 @@ pub enum Command {
     /// Show the level, what each node's binary knows, and what stands before the next level
     #[command(after_help = "Example:\n  seachange level show")]
     Show(Arguments),
-    /// Raise the level by one now, for good: no older binary can be put back afterwards
+    /// Raise the level by one, permanently: binaries that do not know the new level can no longer start
     #[command(after_help = RAISE_HELP)]
     Raise(RaiseArguments),
     /// Keep the level as it is, so that every node can go back to its old binary
@@ -95,19 +95,27 @@ async fn raise(arguments: RaiseArguments, environment: &Environment) -> anyhow::
         cluster,
     } = arguments;
     let asked = RaiseRequest { without, dry_run };
-    let decided = cluster.admin(environment)?.raise_level(&asked).await;
-    let decided = decided.map_err(explain)?;
+    let admin = cluster.admin(environment)?;
+    let decided = admin.raise_level(&asked).await.map_err(explain)?;
     match (cluster.json, dry_run) {
         (true, _) => output::json(&decided),
         (false, true) => output::line(format!(
-            "level {} would count from the next entry on, and no older binary could be put back; nothing was done",
+            "level {} would count from the next entry on, and binaries that do not know it could no longer start; nothing was done",
             decided.level
         )),
-        (false, false) => output::line(format!(
-            "level {} is switched on by entry {}",
-            decided.level,
-            output::grouped(decided.index)
-        )),
+        (false, false) => {
+            let (level, index) = (decided.level, output::grouped(decided.index));
+            output::line(format!("level {level} is switched on by entry {index}"))?;
+            // The raise has succeeded, so a failure to look up the next level is not an error.
+            match admin.level().await.ok().and_then(|info| info.next) {
+                Some(next) if next.blockers.is_empty() => output::line(format!(
+                    "Level {} is also available. It is enabled in ten minutes, unless you run `seachange level hold`. \
+                     To enable it now, run `seachange level raise` again.",
+                    next.level
+                )),
+                Some(_) | None => Ok(()),
+            }
+        }
     }
 }
 
@@ -131,7 +139,7 @@ fn describe(info: &LevelInfo) -> String {
     match &info.next {
         None => lines.push("There is no higher level that a member knows.".to_owned()),
         Some(next) if next.blockers.is_empty() => lines.push(format!(
-            "Level {} can come: seachange level raise. It rises by itself ten minutes after the last node came to know it.",
+            "Level {} can come: seachange level raise. It is enabled automatically ten minutes after it became possible.",
             next.level
         )),
         Some(next) => {
