@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
+use crate::prerequisites::skip;
 use crate::repository;
 
 const RULES: &str = "docs/alerts.yml";
@@ -21,10 +22,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         .status();
     match tried {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            println!(
-                "alerts: SKIPPED: there is no promtool (Debian's package prometheus has it): no alert rule was tried"
-            );
-            Ok(())
+            skip("alerts", "promtool was not found. Debian's package prometheus has it.")
         }
         tried => {
             let status = tried.context("cannot run promtool")?;

@@ -1,83 +1,97 @@
-//! All of CI, cheapest first; the last step is the README's test command.
+//! All of CI. The last step is the README's test command.
 
+use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 
+use crate::peers::{cargo, done};
 use crate::{alerts, arrows, clients, counts, dependencies, guests, kafka, mutants, releases, repository, tidy};
 
-/// One step: its name, and what it does.
+/// A step's name and its function.
 type Step = (&'static str, fn(&Path) -> anyhow::Result<()>);
 
-const STEPS: [Step; 14] = [
-    ("formatting", |root| cargo(root, &["fmt", "--all", "--check"])),
+/// The cheap checks, then the build that all later steps use.
+const FIRST: [Step; 6] = [
+    ("formatting", |root| run_cargo(root, &["fmt", "--all", "--check"])),
     ("arrows", |root| repository::report("arrows", &arrows::check(root)?)),
     ("tidy", |root| repository::report("tidy", &tidy::check(root)?)),
     ("mutants apply", |root| {
         repository::report("mutants", &mutants::check(root)?)
     }),
-    ("alerts", alerts::run),
-    ("dependencies", dependencies::run),
-    ("clippy", |root| {
-        let strict = ["--", "--deny", "warnings"];
-        cargo(
-            root,
-            &[&["clippy", "--workspace", "--all-targets"][..], &strict].concat(),
-        )
-    }),
-    ("guests", |_| guests::run(&["--check".to_owned()])),
-    ("counts", |root| counts::run(root, &[])),
-    // Apart from running them, so that it is seen what takes long.
     ("building the tests", |root| {
-        cargo(root, &["test", "--workspace", "--no-run", "--quiet"])
+        run_cargo(root, &["test", "--workspace", "--no-run", "--quiet"])
     }),
-    ("clients", clients::run),
-    ("kafka", |root| kafka::run(root, &[])),
-    ("releases", releases::run),
-    ("cargo test --workspace", test),
+    ("counts", |root| counts::run(root, &[])),
 ];
 
-/// Runs every step and stops at the first that fails.
-#[expect(clippy::disallowed_methods, reason = "no part of what is simulated")]
-pub fn run(root: &Path) -> anyhow::Result<()> {
+/// Steps that mostly wait for downloads, timeouts and other processes.
+const WAITING: [Step; 4] = [
+    ("alerts", alerts::run),
+    ("dependencies", dependencies::run),
+    ("clients", clients::run),
+    ("kafka", |root| kafka::run(root, &[])),
+];
+
+/// Steps that mostly compile. They run in a process of lower priority, at the same time as [`WAITING`].
+const COMPILING: [Step; 3] = [
+    ("clippy", |root| {
+        let arguments = ["clippy", "--workspace", "--all-targets", "--", "--deny", "warnings"];
+        run_cargo(root, &arguments)
+    }),
+    ("guests", |_| guests::run(&["--check".to_owned()])),
+    ("releases", releases::run),
+];
+
+/// The argument with which `xtask ci` runs only [`COMPILING`].
+const COMPILING_FLAG: &str = "--compiling-steps";
+
+/// Runs every step, and stops after a failure.
+#[expect(clippy::disallowed_methods, reason = "xtask is not simulated")]
+pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     let start = Instant::now();
-    for (name, work) in STEPS {
-        // Said at the beginnings, so that the test runner's closing line is the last of all.
-        eprintln!("── {name} (after {} s)", start.elapsed().as_secs());
-        work(root)?;
+    let run_steps = |steps: &[Step]| {
+        steps.iter().try_for_each(|(name, step)| {
+            // Printed before the step, so that the test runner's closing line is the last line of the output.
+            eprintln!("── {name} (after {} s)", start.elapsed().as_secs());
+            step(root)
+        })
+    };
+    match arguments {
+        [] => {}
+        [flag] if flag == COMPILING_FLAG => return run_steps(&COMPILING),
+        _ => anyhow::bail!("usage: cargo xtask ci"),
     }
-    Ok(())
+    // Resolved before the build, which can replace this executable.
+    let xtask = std::env::current_exe()?;
+    run_steps(&FIRST)?;
+
+    let log_path = root.join("target/compiling-steps.log");
+    let log = File::create(&log_path)?;
+    let mut compiling = Command::new("nice");
+    compiling.args(["-n", "19"]).arg(xtask).args(["ci", COMPILING_FLAG]);
+    compiling.stdout(log.try_clone()?).stderr(log);
+    let mut compiling = compiling.spawn().context("cannot run nice")?;
+    let waited = run_steps(&WAITING);
+    let status = compiling.wait()?;
+    eprintln!("── steps that ran in the background, with their own clock:");
+    eprint!("{}", String::from_utf8_lossy(&std::fs::read(log_path)?));
+    waited?;
+    anyhow::ensure!(status.success(), "a step that ran in the background failed");
+
+    run_steps(&[("cargo test --workspace", test)])
 }
 
-/// The longest tests start processes and wait for them: twice as many at once as there are processors keep those busy.
+/// The longest tests wait for processes, so two test threads per processor keep the processors busy.
 fn test(root: &Path) -> anyhow::Result<()> {
     let threads = std::thread::available_parallelism().map_or(2, |processors| processors.get() * 2);
-    cargo_with(
-        root,
-        &["test", "--workspace"],
-        &[("RUST_TEST_THREADS", threads.to_string())],
-    )
+    let mut command = cargo(root);
+    command.args(["test", "--workspace"]);
+    done(command.env("RUST_TEST_THREADS", threads.to_string()), "the tests")
 }
 
-fn cargo(root: &Path, arguments: &[&str]) -> anyhow::Result<()> {
-    cargo_with(root, arguments, &[])
-}
-
-fn cargo_with(root: &Path, arguments: &[&str], variables: &[(&str, String)]) -> anyhow::Result<()> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
-        .args(arguments)
-        // Nothing is built twice here, and nothing debugged.
-        .env("CARGO_INCREMENTAL", "0")
-        .env("CARGO_PROFILE_DEV_DEBUG", "0")
-        .envs(variables.iter().map(|(name, value)| (name, value)))
-        .current_dir(root)
-        .status()
-        .context("cannot run cargo")?;
-    if !status.success() {
-        bail!("`cargo {}` failed ({status})", arguments.join(" "));
-    }
-    Ok(())
+fn run_cargo(root: &Path, arguments: &[&str]) -> anyhow::Result<()> {
+    done(cargo(root).args(arguments), &format!("cargo {}", arguments.join(" ")))
 }

@@ -5,6 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
+use crate::prerequisites::skip;
+
 /// Where the generator and what it makes are kept.
 const PLACE: &str = "target/clients";
 const WANTED: &str = "testing/clients/requirements.txt";
@@ -14,8 +16,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let place = root.join(PLACE);
     let python = place.join("python");
     if let Err(why) = bring(&root.join(WANTED), &place, &python) {
-        println!("clients: skipped: openapi-python-client cannot be had ({why:#})");
-        return Ok(());
+        return skip("clients", format!("pip cannot install openapi-python-client: {why:#}"));
     }
     let status = Command::new("python3")
         .arg(root.join("testing/clients/ledger.py"))

@@ -11,6 +11,7 @@ use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, bail, ensure};
 
+use crate::prerequisites::skip;
 use crate::repository;
 
 const NOTED: &str = "crates/seachange/benches/counts.txt";
@@ -33,8 +34,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     };
     let Some(tools) = tools() else {
         ensure!(!accept, "there is no valgrind to count with: apt-get install valgrind");
-        println!("counts: skipped: there is no valgrind (apt-get install valgrind)");
-        return Ok(());
+        return skip("counts", "valgrind was not found. Install Debian's package valgrind.");
     };
     let found = Counts {
         tools,
@@ -50,11 +50,12 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     if noted.tools != found.tools {
         // Another compiler makes other code of the same source, and another libc and processor copy in other ways: what
         // differs here is no doing of the change that is looked at.
-        println!(
-            "counts: not compared: {NOTED} was counted by {}; here is {}",
+        let reason = format!(
+            "{NOTED} was recorded with {}, but this machine has {}. Run `cargo xtask counts --accept` on an unchanged \
+             tree to record a baseline.",
             noted.tools, found.tools
         );
-        return Ok(());
+        return skip("the comparison of counts", reason);
     }
     let (problems, hints) = compare(&noted, &found);
     for hint in hints {
@@ -200,11 +201,6 @@ fn cargo(root: &Path) -> Command {
         "--bench",
         "counts",
     ]);
-    // As CI builds everything. Incremental builds cut a crate into more pieces, which makes other code: 1 to 4 % more in some
-    // workloads.
-    command
-        .env("CARGO_INCREMENTAL", "0")
-        .env("CARGO_PROFILE_DEV_DEBUG", "0");
     command
 }
 

@@ -5,6 +5,8 @@ use std::process::Command;
 
 use anyhow::ensure;
 
+use crate::prerequisites::skip;
+
 /// Checks them as `deny.toml` says, where there is a cargo-deny. Advisories are checked where they can be fetched.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let deny = |arguments: &[&str]| {
@@ -14,8 +16,8 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         command
     };
     if deny(&["--version"]).output().is_err() {
-        println!("dependencies: SKIPPED: there is no cargo-deny (conda-forge has it, and cargo install cargo-deny)");
-        return Ok(());
+        let reason = "cargo-deny was not found. Install it from conda-forge or with `cargo install cargo-deny`.";
+        return skip("dependencies", reason);
     }
     let status = deny(&["check", "bans", "licenses", "sources"]).status()?;
     ensure!(
@@ -24,7 +26,8 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     );
     let fetched = deny(&["fetch", "db"]).output()?;
     if !fetched.status.success() {
-        println!("dependencies: advisories SKIPPED: github.com/RustSec/advisory-db cannot be fetched here");
+        // The only skip that CI allows: its machines cannot reach the database.
+        eprintln!("SKIPPED advisories: github.com/RustSec/advisory-db cannot be fetched.");
         return Ok(());
     }
     let status = deny(&["check", "--disable-fetch", "advisories"]).status()?;

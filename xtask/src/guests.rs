@@ -14,6 +14,7 @@ use std::process::{Command, Output};
 use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 
+use crate::prerequisites::skip;
 use crate::repository;
 
 const TARGET: &str = "wasm32-unknown-unknown";
@@ -65,7 +66,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     let mut compilers = Compiler::found()?;
     let matching = compilers.iter().position(|compiler| compiler.record == recorded);
     if check && matching.is_none() {
-        println!("guests: skipped: {}", why_skipped(&compilers, &recorded));
+        skip("guests", why_skipped(&compilers, &recorded))?;
     } else if compilers.is_empty() {
         bail!("{HOW_TO_GET_ONE}");
     }

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::clients::bring;
 use crate::peers::done;
+use crate::prerequisites::skip;
 
 const KAFKAJS: &str = "kafkajs@2.2.4";
 
@@ -12,8 +13,7 @@ const KAFKAJS: &str = "kafkajs@2.2.4";
 pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
     let (tests, place) = (root.join("testing/kafka"), root.join("target/kafka"));
     if let Err(why) = bring(&tests.join("requirements.txt"), &place, &place.join("python")) {
-        println!("kafka: skipped: the clients for Python cannot be had ({why:#})");
-        return Ok(());
+        return skip("kafka", format!("pip cannot install the Python clients: {why:#}"));
     }
     let mut npm = Command::new("npm");
     if let Err(why) = done(
@@ -21,7 +21,13 @@ pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
             .arg(&place),
         "npm",
     ) {
-        println!("kafka: without kafkajs ({why:#})");
+        skip("kafka with kafkajs", format!("npm cannot install it: {why:#}"))?;
+    }
+    if Command::new("kcat").arg("-V").output().is_err() {
+        skip("kafka with kcat", "kcat was not found. Install Debian's package kcat.")?;
+    }
+    if std::env::var_os("KAFKA_CLASSPATH").is_none() {
+        println!("kafka: the Java client is a manual check. Set KAFKA_CLASSPATH to include it.");
     }
     let binary = std::env::var_os("SEACHANGE").unwrap_or_else(|| "target/debug/seachange".into());
     let mut python = Command::new("python3");

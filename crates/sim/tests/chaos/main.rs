@@ -17,6 +17,8 @@ mod nodes;
 mod operator;
 mod oracles;
 mod plan;
+#[path = "../../../../testing/prerequisites.rs"]
+mod prerequisites;
 mod proxy;
 mod run;
 mod small_disk;

@@ -36,9 +36,14 @@ const ANSWERED_A_SECOND_MIN: u64 = 10;
 /// One run, from the first node's start to the last oracle's word.
 pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result<()> {
     let mut dice = Dice::new(settings.seed, "chaos");
-    let disk = SmallDisk::make()
-        .inspect_err(|error| println!("SKIPPED: no disk is filled, because no small one can be made: {error}"))
-        .ok();
+    let disk = match SmallDisk::make() {
+        Ok(disk) => Some(disk),
+        Err(error) => {
+            let reason = format!("cannot create a tmpfs, which requires root: {error}");
+            crate::prerequisites::skip("the full-disk faults of the chaos test", reason)?;
+            None
+        }
+    };
     let plan = Plan::draw(&mut dice.fork(), settings.time, disk.is_some().then_some(SMALL));
     let begun = environment.clock.now();
     let nodes = Nodes::start(&settings.program, disk, settings.keep, environment.clone()).await?;
