@@ -1,8 +1,7 @@
-//! The project's own chores: `cargo xtask ci | arrows | tidy | guests | counts | alerts | dependencies | clients | kafka | fuzz | mutants | releases | peers | growth`.
+//! The project's development tasks; `cargo xtask help` lists them.
 //!
-//! `ci` is all of CI and runs locally. It never looks at anything outside the repository, and needs nothing but the Rust
-//! toolchain (the guests are built and compared only where a WASM target can be had, instructions counted only where
-//! valgrind is, alert rules tried only where promtool is, dependencies only where cargo-deny is, a client made of the API's description only where Python's packages can be had).
+//! `ci` is all of CI and runs locally. A check whose prerequisite is missing is reported as skipped, and fails if the
+//! environment has `CI=true`.
 
 mod alerts;
 mod arrows;
@@ -15,8 +14,11 @@ mod guests;
 mod kafka;
 mod mutants;
 mod peers;
+#[path = "../../testing/prerequisites.rs"]
+mod prerequisites;
 mod releases;
 mod repository;
+mod semver;
 mod source;
 mod tidy;
 
@@ -38,7 +40,8 @@ usage: cargo xtask CHORE
   kafka     Kafka's own clients against target/debug/seachange, or the binary that SEACHANGE names
   fuzz      runs the fuzz targets (or those that are named) for so many seconds each, by cargo-fuzz
   mutants   whether the simulator finds the deliberate bugs of crates/sim/mutants (or those that are named)
-  releases  the binary of the first release, for tests in which two releases run side by side
+  releases  unpacks or builds the released binaries, for the compatibility tests
+  semver    compares the supported Rust API (or the named libraries) with the latest release, using cargo-semver-checks
   peers     commands a second, latencies and what they cost, beside etcd and NATS JetStream (flags: those of bench/)
   growth    how cost grows with nodes, documents, applications, the log, removed rows; how fast streams are read";
 
@@ -60,7 +63,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         None => bail!("no chore is named\n{USAGE}"),
     };
     match chore {
-        "ci" => ci::run(&root),
+        "ci" => ci::run(&root, rest),
         "arrows" => repository::report("arrows", &arrows::check(&root)?),
         "tidy" => repository::report("tidy", &tidy::check(&root)?),
         "guests" => guests::run(rest),
@@ -72,6 +75,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "fuzz" => fuzz::run(&root, rest),
         "mutants" => mutants::run(&root, rest),
         "releases" => releases::run(&root),
+        "semver" => semver::run(&root, rest),
         "peers" => peers::run(&root, rest),
         "growth" => peers::growth(&root, rest),
         "help" | "--help" | "-h" => {
@@ -79,5 +83,18 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
             Ok(())
         }
         other => bail!("there is no chore {other:?}\n{USAGE}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::prerequisites::report;
+
+    #[test]
+    fn skip_is_printed_and_fails_in_ci() {
+        let mut printed = Vec::new();
+        report(false, "alerts", "no promtool", &mut printed).unwrap();
+        assert_eq!(printed, b"SKIPPED alerts: no promtool\n");
+        assert!(report(true, "alerts", "no promtool", &mut printed).is_err());
     }
 }

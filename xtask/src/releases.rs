@@ -1,144 +1,147 @@
-//! The binary of the first release, for tests in which two releases run side by side.
+//! The binaries and sources of released versions, for compatibility checks.
 
-use std::path::Path;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
+use crate::peers::{cargo, done};
+use crate::prerequisites::skip;
 use crate::repository;
 
-/// The commit that was released.
-const COMMIT: &str = "8014557";
-/// As in this workspace.
-const WAT: &str = "1.254.0";
-/// Where its binary is kept.
-const PLACE: &str = "target/releases";
-/// A directory with `seachange-COMMIT.xz`, which spares building it.
-const KEPT: &str = "SEACHANGE_RELEASES";
+/// A released version. `crates/seachange/tests/end_to_end/releases` has the same list.
+#[derive(Clone, Copy)]
+pub struct Release {
+    pub version: &'static str,
+    commit: &'static str,
+}
 
-/// Unpacks it, or builds it from its commit. Says so where the clone does not reach back that far.
+pub const LATEST: Release = Release {
+    version: "0.2.0",
+    commit: "15550a6",
+};
+const ALL: [Release; 2] = [
+    Release {
+        version: "0.1.0",
+        commit: "8014557",
+    },
+    LATEST,
+];
+
+/// The version of `wat` in this workspace. Any other would pull in a second copy of the WASM libraries.
+const WAT_VERSION: &str = "1.254.0";
+/// Names a directory with prebuilt binaries, `seachange-COMMIT.xz`.
+const CACHE_VARIABLE: &str = "SEACHANGE_RELEASES";
+
+/// Provides `target/releases/COMMIT/seachange` for every release: from the cache if it is there, otherwise from source.
 pub fn run(root: &Path) -> anyhow::Result<()> {
-    let place = root.join(PLACE).join(COMMIT);
-    let binary = place.join("seachange");
-    if binary.exists() {
-        return Ok(());
+    let cache = std::env::var_os(CACHE_VARIABLE).map(PathBuf::from);
+    for release in ALL {
+        let directory = root.join("target/releases").join(release.commit);
+        let binary = directory.join("seachange");
+        if binary.exists() {
+            continue;
+        }
+        fs::create_dir_all(&directory)?;
+        // Renamed when it is complete, so that an interrupted run leaves no truncated binary.
+        let partial = binary.with_extension("partial");
+        let name = format!("seachange-{}.xz", release.commit);
+        let cached = cache.as_ref().map(|cache| cache.join(name));
+        if let Some(cached) = cached.filter(|cached| cached.exists()) {
+            decompress(&cached, &partial)?;
+        } else if let Some(checkout) = release.check_out(root, &directory.join("source"))? {
+            eprintln!("releases: building {} from commit {}", release.version, release.commit);
+            checkout.build(&partial)?;
+        } else {
+            continue;
+        }
+        fs::rename(&partial, &binary)?;
     }
-    std::fs::create_dir_all(&place)?;
-    if let Some(kept) = std::env::var_os(KEPT) {
-        let packed = Path::new(&kept).join(format!("seachange-{COMMIT}.xz"));
-        return unpack(&packed, &binary);
-    }
-    let known = git(root, &["cat-file", "-e", &format!("{COMMIT}^{{commit}}")])?;
-    if !known {
-        println!("releases: skipped: commit {COMMIT} is not in this clone (git fetch --unshallow)");
-        return Ok(());
-    }
-    let source = place.join("source");
-    std::fs::create_dir_all(&source)?;
-    let packed = place.join("source.tar");
-    let archived = git(root, &["archive", "--output", &packed.to_string_lossy(), COMMIT])?;
-    ensure!(archived, "the files of commit {COMMIT} cannot be had");
-    let unpacked = Command::new("tar")
-        .arg("-xf")
-        .arg(&packed)
-        .arg("-C")
-        .arg(&source)
-        .status();
-    ensure!(unpacked.context("there is no tar")?.success(), "tar failed");
-    std::fs::remove_file(&packed)?;
-    build(root, &source, &binary)
-}
-
-fn unpack(packed: &Path, binary: &Path) -> anyhow::Result<()> {
-    let given = Command::new("xz")
-        .arg("-dc")
-        .arg(packed)
-        .output()
-        .context("there is no xz")?;
-    ensure!(
-        given.status.success(),
-        "{}: {}",
-        packed.display(),
-        String::from_utf8_lossy(&given.stderr)
-    );
-    std::fs::write(binary, given.stdout)?;
-    make_executable(binary)
-}
-
-#[cfg(unix)]
-fn make_executable(binary: &Path) -> anyhow::Result<()> {
-    use std::os::unix::fs::PermissionsExt;
-    Ok(std::fs::set_permissions(
-        binary,
-        std::fs::Permissions::from_mode(0o755),
-    )?)
-}
-
-#[cfg(not(unix))]
-fn make_executable(_: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn cargo(source: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(source).env("CARGO_INCREMENTAL", "0");
-    command
+fn decompress(compressed: &Path, binary: &Path) -> anyhow::Result<()> {
+    let mut xz = Command::new("xz");
+    xz.arg("-dc").arg(compressed).stdout(fs::File::create(binary)?);
+    done(&mut xz, "decompressing a release with xz")?;
+    Ok(fs::set_permissions(binary, fs::Permissions::from_mode(0o755))?)
 }
 
-/// Built with the libraries of the tests, which are there already: the same versions under the same profile. Its own code is not
-/// optimised.
-fn build(root: &Path, source: &Path, binary: &Path) -> anyhow::Result<()> {
-    let manifest: toml::Table = toml::from_str(&repository::read(root, "Cargo.toml")?)?;
-    let profile = manifest.get("profile").cloned().context("Cargo.toml has no profiles")?;
-    let settings = source.join("profile.toml");
-    std::fs::write(
-        &settings,
-        toml::Table::from_iter([("profile".to_owned(), profile)]).to_string(),
-    )?;
-    // For the example alone; another version would bring in other WASM libraries.
-    let pinned = cargo(source)
-        .args(["update", "--quiet", "--package", "wat", "--precise", WAT])
-        .status();
-    ensure!(
-        pinned.context("cannot run cargo")?.success(),
-        "wat {WAT} is not to be had"
-    );
-    // The build puts it where this release's own binary lies.
-    let target = root.join("target");
-    let (built, ours) = (target.join("debug/seachange"), target.join("releases/ours"));
-    let had_ours = std::fs::rename(&built, &ours).is_ok();
-    let mut command = cargo(source);
-    // The example needs what tests need: without it the libraries would be built anew with less in them.
-    command.args([
-        "build",
-        "--quiet",
-        "--workspace",
-        "--bin",
-        "seachange",
-        "--example",
-        "call_cost",
-    ]);
-    command.arg("--target-dir").arg(&target).arg("--config").arg(&settings);
-    command.args([
-        "--config",
-        "profile.dev.opt-level=0",
-        "--config",
-        "profile.dev.debug=false",
-    ]);
-    let status = command.status();
-    let kept = std::fs::rename(&built, binary);
-    if had_ours {
-        std::fs::rename(&ours, &built)?;
+impl Release {
+    /// Replaces `directory` with the release's sources. Reports a skip and returns `None` if the clone lacks the commit.
+    pub fn check_out(self, root: &Path, directory: &Path) -> anyhow::Result<Option<Checkout>> {
+        let Release { version, commit } = self;
+        let git = || {
+            let mut git = Command::new("git");
+            git.current_dir(root);
+            git
+        };
+        let found = git().args(["cat-file", "-e", commit]).output();
+        if !found.is_ok_and(|found| found.status.success()) {
+            let reason = format!("git cannot find commit {commit}. Run `git fetch --unshallow`.");
+            return skip(&format!("release {version}"), reason).map(|()| None);
+        }
+        if directory.exists() {
+            fs::remove_dir_all(directory)?;
+        }
+        fs::create_dir_all(directory)?;
+        let archive = directory.join("source.tar");
+        done(git().args(["archive", commit, "-o"]).arg(&archive), "git archive")?;
+        // With -m the files get the current time, so cargo does not reuse what it compiled from another release.
+        let mut tar = Command::new("tar");
+        done(tar.arg("-xmf").arg(&archive).current_dir(directory), "tar")?;
+        fs::remove_file(archive)?;
+
+        // With the current profiles, the dependencies that are already compiled can be reused.
+        let manifest = |root| anyhow::Ok(repository::read(root, "Cargo.toml")?.parse::<toml::Table>()?);
+        let profiles = manifest(root)?.remove("profile");
+        let mut released = manifest(directory)?;
+        released.insert("profile".to_owned(), profiles.context("Cargo.toml has no profiles")?);
+        fs::write(directory.join("Cargo.toml"), released.to_string())?;
+        Ok(Some(Checkout {
+            root: root.to_owned(),
+            directory: directory.to_owned(),
+        }))
     }
-    ensure!(
-        status.context("cannot run cargo")?.success(),
-        "commit {COMMIT} cannot be built"
-    );
-    kept.with_context(|| format!("commit {COMMIT} was built without a binary"))?;
-    Ok(std::fs::remove_dir_all(source)?)
 }
 
-fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<bool> {
-    let status = Command::new("git").args(arguments).current_dir(root).status();
-    Ok(status.context("there is no git")?.success())
+/// The sources of a release.
+pub struct Checkout {
+    root: PathBuf,
+    pub directory: PathBuf,
+}
+
+impl Checkout {
+    /// Returns cargo for these sources. It shares compiled dependencies with the current workspace, and writes its
+    /// final artifacts to `target` in the checkout.
+    pub fn cargo(&self) -> Command {
+        let mut command = cargo(&self.directory);
+        command
+            .env("CARGO_BUILD_BUILD_DIR", self.root.join("target"))
+            .env("CARGO_TARGET_DIR", self.directory.join("target"))
+            // Cargo caches workspace crates separately for each wrapper. Without this no-op wrapper, a released crate
+            // would overwrite the current one that has the same name and version.
+            .env("RUSTC_WORKSPACE_WRAPPER", "env");
+        command
+    }
+
+    /// Builds the binary without optimizing the release's large crates, and removes the checkout.
+    fn build(self, binary: &Path) -> anyhow::Result<()> {
+        let pin = ["update", "--quiet", "--package", "wat", "--precise", WAT_VERSION];
+        done(self.cargo().args(pin), "pinning wat")?;
+        let mut build = self.cargo();
+        build.args(["build", "--quiet"]);
+        for name in ["client", "edge", "environment", "host", "machine", "node", "store"] {
+            build.args(["--config", &format!("profile.dev.package.seachange-{name}.opt-level=0")]);
+        }
+        // The example enables the features of dev-dependencies, with which the tests have compiled the dependencies.
+        build.args(["--workspace", "--bin", "seachange", "--example", "call_cost"]);
+        done(&mut build, "building a release")?;
+        let built = self.directory.join("target/debug/seachange");
+        ensure!(built.exists(), "the build did not produce {}", built.display());
+        fs::copy(built, binary)?;
+        Ok(fs::remove_dir_all(self.directory)?)
+    }
 }

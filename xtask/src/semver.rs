@@ -1,0 +1,104 @@
+//! Compares the supported Rust API (`docs/rust-api.md`) with the latest release, using cargo-semver-checks.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::ensure;
+
+use crate::peers::{cargo, done};
+use crate::prerequisites::skip;
+use crate::{releases, repository};
+
+const TOOL: &str = "cargo-semver-checks";
+/// The libraries that have a supported API.
+const LIBRARIES: [&str; 5] = ["sdk", "client", "environment", "credentials", "seachange"];
+/// Files of the release whose exports are only partly supported, with the beginnings of the supported statements.
+const PARTLY_SUPPORTED: [(&str, &[&str]); 4] = [
+    (
+        "crates/environment/src/lib.rs",
+        &["pub mod real;", "pub use clock::", "pub use current::"],
+    ),
+    ("crates/environment/src/real/mod.rs", &[]),
+    (
+        "crates/credentials/src/lib.rs",
+        &["pub use files::", "pub use keeper::", "pub use network::"],
+    ),
+    ("crates/seachange/src/lib.rs", &["pub use "]),
+];
+
+/// Checks the named libraries, or all of them. Fails on any change that a minor release may not make.
+pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
+    let mut libraries: Vec<&str> = names.iter().map(|name| name.trim_start_matches("seachange-")).collect();
+    ensure!(
+        libraries.iter().all(|library| LIBRARIES.contains(library)),
+        "usage: cargo xtask semver [{}]...",
+        LIBRARIES.join(" | ")
+    );
+    if libraries.is_empty() {
+        libraries.extend(LIBRARIES);
+    }
+    if Command::new(TOOL).arg("--version").output().is_err() {
+        return skip(
+            "semver",
+            format!("{TOOL} was not found. Run `cargo install --locked {TOOL}`."),
+        );
+    }
+    let Some(baseline) = releases::LATEST.check_out(root, &root.join("target/semver"))? else {
+        return Ok(());
+    };
+    for (path, supported) in PARTLY_SUPPORTED {
+        let source = repository::read(&baseline.directory, path)?;
+        fs::write(baseline.directory.join(path), hide_unsupported(&source, supported))?;
+    }
+    let mut problems = Vec::new();
+    for library in libraries {
+        let released = describe(root, baseline.cargo(), &baseline.directory, library)?;
+        let current = describe(root, cargo(root), root, library)?;
+        let mut check = Command::new(TOOL);
+        check.args(["semver-checks", "--release-type", "minor"]);
+        check.arg("--baseline-rustdoc").arg(released);
+        check.arg("--current-rustdoc").arg(current);
+        if !check.status()?.success() {
+            let version = releases::LATEST.version;
+            problems.push(format!("{library} failed the comparison with {version}"));
+        }
+    }
+    repository::report("semver", &problems)
+}
+
+/// Marks the other exports of a file `#[doc(hidden)]`, which cargo-semver-checks does not count as public API.
+fn hide_unsupported(source: &str, supported: &[&str]) -> String {
+    let mark = |line: &str| {
+        let is_export = line.starts_with("pub mod ") || line.starts_with("pub use ");
+        let is_hidden = is_export && !supported.iter().any(|start| line.starts_with(start));
+        format!("{}{line}\n", if is_hidden { "#[doc(hidden)] " } else { "" })
+    };
+    source.lines().map(mark).collect()
+}
+
+/// Writes rustdoc's JSON for a library and returns its path.
+///
+/// cargo-semver-checks could do this itself, but it would ignore `Cargo.lock` and compile every dependency twice for
+/// each library.
+fn describe(root: &Path, mut cargo: Command, workspace: &Path, library: &str) -> anyhow::Result<PathBuf> {
+    let manifest = format!("crates/{library}/Cargo.toml");
+    cargo.args(["doc", "--quiet", "--lib", "--no-deps", "--manifest-path", &manifest]);
+    cargo.env("CARGO_TARGET_DIR", workspace.join("target"));
+    done(cargo.env("RUSTDOC", root.join("xtask/rustdoc-json")), "rustdoc")?;
+    Ok(workspace.join(format!("target/doc/{library}.json")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unsupported_exports_are_hidden() {
+        let source = "mod disk;\npub mod real;\npub use disk::Disk;\npub struct Environment;\n";
+        assert_eq!(
+            hide_unsupported(source, &["pub mod real;"]),
+            "mod disk;\npub mod real;\n#[doc(hidden)] pub use disk::Disk;\npub struct Environment;\n"
+        );
+    }
+}
