@@ -1,0 +1,61 @@
+//! The command line of each release with a node of this version, and the other way round.
+
+use seachange::local_cluster::LocalCluster;
+use serde_json::Value;
+
+use super::{Release, V0_1_0, V0_2_0, ok};
+use crate::binary::{app, program};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_lines_interoperate_with_0_1_0() {
+    check(V0_1_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_lines_interoperate_with_0_2_0() {
+    check(V0_2_0).await;
+}
+
+async fn check(release: Release) {
+    let Some(old) = release.binary() else { return };
+    let (ledger_1, ledger_2) = (
+        app("ledger-1").display().to_string(),
+        app("ledger-2").display().to_string(),
+    );
+    for (node, client) in [(program(), &*old), (&*old, program())] {
+        let environment = environment::real::environment();
+        let cluster = LocalCluster::start(node, 1, environment).await.unwrap();
+        let gives = |arguments: &[&str]| ok(client, &cluster, arguments);
+        gives(&["app", "install", &ledger_1]);
+        gives(&[
+            "send",
+            "ledger",
+            "open",
+            r#"{"id":"ada","owner":"Ada Lovelace","balance":10}"#,
+        ]);
+        gives(&["send", "ledger", "open", r#"{"id":"bob","owner":"Bob","balance":0}"#]);
+        gives(&["send", "ledger", "transfer", r#"{"from":"ada","to":"bob","amount":3}"#]);
+        let event = gives(&["tail", "ledger.transfers", "--limit", "1", "--consumer", "audit"]);
+        assert!(event.contains(r#""amount":3"#), "{event}");
+        gives(&["app", "upgrade", "ledger", &ledger_2, "--dry-run"]);
+        gives(&["app", "upgrade", "ledger", &ledger_2, "--verify-data"]);
+        let changes = gives(&["change", "list", "--json"]);
+        let changes: Vec<Value> = changes
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect();
+        let stages: Vec<&str> = changes.iter().filter_map(|change| change["stage"].as_str()).collect();
+        assert_eq!(stages, ["finalized", "switched"]);
+        let row = gives(&["get", "ledger", "accounts", "ada"]);
+        assert!(row.contains(r#""last":"Lovelace""#), "{row}");
+        gives(&["change", "revert", &changes[1]["id"].to_string()]);
+        let rows = gives(&["scan", "ledger", "accounts"]);
+        assert_eq!(
+            rows,
+            "ada\t{\"owner\":\"Ada Lovelace\",\"balance\":7}\nbob\t{\"owner\":\"Bob\",\"balance\":3}\n"
+        );
+        gives(&["status", "--check"]);
+        gives(&["verify"]);
+        cluster.stop().await;
+    }
+}

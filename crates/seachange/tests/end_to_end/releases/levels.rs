@@ -1,0 +1,112 @@
+//! Raising the level of a cluster that a released binary founded.
+
+use std::path::Path;
+use std::process::Command;
+
+use environment::Environment;
+use seachange::local_cluster::LocalCluster;
+
+use super::{V0_1_0, V0_2_0, all_hold_the_same, comes, install, ok, open_account, replace};
+use crate::binary::{CommandLine, app, program, run};
+use crate::served::json_of;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn level_rises_from_1_to_3() {
+    let (Some(first), Some(second)) = (V0_1_0.binary(), V0_2_0.binary()) else {
+        return;
+    };
+    let environment = environment::real::environment();
+    let mut cluster = LocalCluster::start(&first, 3, environment.clone()).await.unwrap();
+    install(&first, &cluster, "ledger-1");
+    for node in 0..3 {
+        if node > 0 {
+            assert_raise_is_blocked(&cluster, &environment, 1).await;
+        }
+        replace(&mut cluster, node, program()).await;
+    }
+    let line = CommandLine::of(&cluster);
+    open_account(program(), &cluster, "ada");
+    assert_hold_survives_rollback(&mut cluster, &environment, &first).await;
+    let raised = line.ok(&["level", "raise"]);
+    assert!(raised.contains("level 2") && raised.contains("Level 3"), "{raised}");
+    // This puts data of level 2 into the catalog.
+    line.ok(&["app", "upgrade", "ledger", &app("ledger-2").display().to_string()]);
+    assert_locked_out(&mut cluster, &first, 1).await;
+
+    // At level 2 a node can still run 0.2.0, and then blocks level 3.
+    replace(&mut cluster, 2, &second).await;
+    assert_raise_is_blocked(&cluster, &environment, 2).await;
+    open_account(program(), &cluster, "bob");
+    all_hold_the_same(&cluster).await;
+    replace(&mut cluster, 2, program()).await;
+    assert_hold_survives_rollback(&mut cluster, &environment, &second).await;
+    assert_eq!(json_of(&line.ok(&["level", "raise", "--json"]))["level"], 3);
+    open_account(program(), &cluster, "cy");
+    assert_locked_out(&mut cluster, &second, 2).await;
+
+    let changes = line.ok(&["change", "list", "--json", "--all"]);
+    let raises = changes.lines().map(json_of).filter(|change| change["kind"] == "level");
+    let raises: Vec<String> = raises
+        .map(|raise| line.ok(&["change", "show", &raise["id"].to_string()]))
+        .collect();
+    assert_eq!(raises.len(), 2, "{changes}");
+    assert!(raises[0].contains("level from 1 to 2, finalized"), "{raises:?}");
+    assert!(raises[1].contains("level from 2 to 3, finalized"), "{raises:?}");
+    assert!(line.ok(&["change", "list"]).contains("the cluster's level from 1 to 2"));
+    let of_applications = line.ok(&["change", "list", "--json"]);
+    assert!(!of_applications.contains("level"), "{of_applications}");
+    // A replay applies each entry at the level that was active at that entry.
+    let proof = line.ok(&["replay", "--from", &format!("http://{}", cluster.nodes()[0].http())]);
+    assert!(proof.contains("digest") && proof.contains("equal"), "{proof}");
+    for old in [&first, &second] {
+        ok(old, &cluster, &["status"]);
+        ok(old, &cluster, &["change", "list"]);
+        ok(old, &cluster, &["get", "ledger", "accounts", "cy"]);
+    }
+    cluster.stop().await;
+}
+
+/// Waits until node 0 refuses a raise because a member knows only `level`. Members register after they have started.
+async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environment, level: u16) {
+    let line = CommandLine::at(cluster.nodes()[0].http().to_owned());
+    let reason = format!("knows levels up to {level}");
+    let is_blocked = || line.run(&["level", "raise", "--dry-run"]).err.contains(&reason);
+    assert!(comes(environment, is_blocked).await, "{}", line.ok(&["level", "show"]));
+    assert!(line.fails(1, &["level", "raise"]).contains(&reason));
+}
+
+/// Holds the level, takes the leader to `old` and back, and releases the level. Returns when it can be raised.
+async fn assert_hold_survives_rollback(cluster: &mut LocalCluster, environment: &Environment, old: &Path) {
+    let line = CommandLine::of(cluster);
+    let can_rise = || line.run(&["level", "raise", "--dry-run"]).code == 0;
+    assert!(comes(environment, can_rise).await, "{}", line.ok(&["level", "show"]));
+    line.ok(&["level", "hold"]);
+    let leader = cluster.leader().await.unwrap();
+    replace(cluster, leader, old).await;
+    replace(cluster, leader, program()).await;
+    assert_eq!(json_of(&line.ok(&["level", "show", "--json"]))["held"], true);
+    line.fails(1, &["level", "raise"]);
+    line.ok(&["level", "release"]);
+    assert!(comes(environment, can_rise).await, "{}", line.ok(&["level", "show"]));
+}
+
+/// Checks that `old`, which knows only `level`, can neither join the cluster nor start on a member's data.
+async fn assert_locked_out(cluster: &mut LocalCluster, old: &Path, level: u16) {
+    all_hold_the_same(cluster).await;
+    let data = tempfile::tempdir().unwrap();
+    let mut newcomer = Command::new(old);
+    newcomer.args(["serve", "--name", "d", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
+    newcomer.arg("--data").arg(data.path());
+    let refused = run(newcomer.args(["--join", cluster.nodes()[0].peer()]));
+    let reason = format!("knows levels up to {level}");
+    assert!(refused.code != 0 && refused.err.contains(&reason), "{refused:?}");
+
+    assert!(cluster.stop_node(1).await.unwrap().success());
+    cluster.set_program(1, old);
+    let error = format!("{:#}", cluster.restart(1).await.unwrap_err());
+    assert!(error.contains("newer binary"), "{error}");
+    cluster.ended(1).await.unwrap();
+    cluster.set_program(1, program());
+    cluster.restart(1).await.unwrap();
+    all_hold_the_same(cluster).await;
+}

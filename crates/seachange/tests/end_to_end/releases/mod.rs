@@ -1,0 +1,86 @@
+//! This version together with the released binaries, which `cargo xtask releases` provides.
+
+mod command_line;
+mod levels;
+mod new_features;
+mod rolling;
+mod takeover;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use environment::Environment;
+use seachange::local_cluster::LocalCluster;
+
+use crate::binary::{app, program, run};
+use crate::prerequisites::skip;
+
+const SETTLE_MAX: Duration = Duration::from_secs(60);
+
+/// A released version, by its commit. `xtask/src/releases.rs` has the same list.
+#[derive(Clone, Copy)]
+pub struct Release(&'static str);
+
+pub const V0_1_0: Release = Release("8014557");
+pub const V0_2_0: Release = Release("15550a6");
+
+impl Release {
+    /// Returns the path of the binary. If it is missing, reports the current test as skipped and returns `None`.
+    pub fn binary(self) -> Option<PathBuf> {
+        let target = program().ancestors().nth(2).expect("a target directory");
+        let path = target.join("releases").join(self.0).join("seachange");
+        if !path.exists() {
+            let reason = format!("{} does not exist. Run `cargo xtask releases`.", path.display());
+            skip(std::thread::current().name().unwrap_or("a test"), reason).unwrap();
+            return None;
+        }
+        Some(path)
+    }
+}
+
+/// Runs a command of `binary` that must succeed, and returns its output.
+fn ok(binary: &Path, cluster: &LocalCluster, arguments: &[&str]) -> String {
+    let running = cluster.nodes().iter().filter(|node| node.pid().is_some());
+    let at = running.map(|node| node.http()).collect::<Vec<_>>().join(",");
+    let given = run(Command::new(binary).args(arguments).env("SEACHANGE_AT", at));
+    assert_eq!(given.code, 0, "{} {arguments:?}: {given:?}", binary.display());
+    given.out
+}
+
+/// Installs an example application with the command line of `binary`.
+fn install(binary: &Path, cluster: &LocalCluster, name: &str) {
+    ok(binary, cluster, &["app", "install", &app(name).display().to_string()]);
+}
+
+/// Opens an account of the ledger with the command line of `binary`.
+fn open_account(binary: &Path, cluster: &LocalCluster, id: &str) {
+    let payload = format!(r#"{{"id":"{id}","owner":"Ada Lovelace","balance":1000}}"#);
+    ok(binary, cluster, &["send", "ledger", "open", &payload]);
+}
+
+/// Stops a node as its operator would, and starts it as another binary.
+async fn replace(cluster: &mut LocalCluster, node: usize, binary: &Path) {
+    assert!(cluster.stop_node(node).await.unwrap().success());
+    cluster.set_program(node, binary);
+    cluster.restart(node).await.unwrap();
+}
+
+/// Whether that is so before long.
+async fn comes(environment: &Environment, is_so: impl Fn() -> bool) -> bool {
+    let waited = environment::timeout(environment, SETTLE_MAX, async {
+        while !is_so() {
+            environment.sleep(Duration::from_millis(20)).await;
+        }
+    });
+    waited.await.is_ok()
+}
+
+async fn all_hold_the_same(cluster: &LocalCluster) {
+    let statuses = cluster.wait_until_equal(1, SETTLE_MAX).await.unwrap();
+    assert!(
+        statuses.iter().all(|status| status.digest == statuses[0].digest),
+        "{statuses:?}"
+    );
+    assert!(statuses.iter().all(|status| status.parked.is_none()), "{statuses:?}");
+}

@@ -1,0 +1,135 @@
+//! The command line of 0.2.0 with a cluster that uses everything that was added since.
+//!
+//! To cover a new feature, add a [`Step`] that makes the cluster use it. If the feature changes the response of a
+//! command that [`use_released_command_line`] does not run yet, add that command too.
+
+use std::path::Path;
+
+use futures::future::LocalBoxFuture;
+use machine::{Feature, LEVEL_MAX, Level};
+use seachange::local_cluster::LocalCluster;
+
+use super::{V0_2_0, install, ok, open_account};
+use crate::binary::{app, program};
+use crate::served::json_of;
+
+const RELEASED_LEVEL: Level = Level(2);
+
+/// Changes the cluster with the current command line. Each step starts from the cluster that the previous one left.
+struct Step {
+    name: &'static str,
+    /// The features of newer levels that the cluster uses afterwards.
+    features: &'static [Feature],
+    run: fn(&mut LocalCluster) -> LocalBoxFuture<'_, ()>,
+}
+
+const STEPS: &[Step] = &[
+    Step {
+        name: "upgrade",
+        features: &[],
+        run: |cluster| Box::pin(upgrade(cluster)),
+    },
+    Step {
+        name: "drain",
+        features: &[],
+        run: |cluster| Box::pin(drain(cluster)),
+    },
+    // This step leaves a single node.
+    Step {
+        name: "recovery",
+        features: &[Feature::UniqueIds],
+        run: |cluster| Box::pin(recover(cluster)),
+    },
+];
+
+async fn upgrade(cluster: &mut LocalCluster) {
+    let package = app("ledger-2").display().to_string();
+    ok(
+        program(),
+        cluster,
+        &["app", "upgrade", "ledger", &package, "--finalize"],
+    );
+}
+
+async fn drain(cluster: &mut LocalCluster) {
+    ok(program(), cluster, &["members", "drain", "c"]);
+}
+
+async fn recover(cluster: &mut LocalCluster) {
+    super::all_hold_the_same(cluster).await;
+    for node in 0..3 {
+        cluster.kill(node).unwrap();
+    }
+    let place = tempfile::tempdir().unwrap();
+    let save = |name: &str, arguments: &[&str]| {
+        let path = place.path().join(name);
+        std::fs::write(&path, ok(program(), cluster, arguments)).unwrap();
+        path.display().to_string()
+    };
+    let data = cluster.nodes()[0].data().display().to_string();
+    let survivor = save("a.json", &["recover", "collect", "--data", &data]);
+    let plan = ["recover", "plan", &survivor, "--destroyed", "b", "--destroyed", "c"];
+    let plan = save("plan.json", &plan);
+    ok(program(), cluster, &["recover", "apply", &plan, "--data", &data]);
+    cluster.restart(0).await.unwrap();
+}
+
+/// Writes with `old`, and reads every kind of record with it. `name` must differ between calls.
+fn use_released_command_line(old: &Path, cluster: &LocalCluster, name: &str) {
+    open_account(old, cluster, name);
+    let transfer = format!(r#"{{"from":"{name}","to":"bank","amount":7}}"#);
+    ok(old, cluster, &["send", "ledger", "transfer", &transfer]);
+    let place = tempfile::tempdir().unwrap();
+    let backup = place.path().join("backup").display().to_string();
+    let level = format!("level {LEVEL_MAX}");
+    let commands: &[(&[&str], &str)] = &[
+        (&["get", "ledger", "accounts", name], "Lovelace"),
+        (&["scan", "ledger", "accounts", "--all"], name),
+        (&["query", "ledger", "total"], "accounts"),
+        (&["watch", "ledger", "accounts", "--once"], name),
+        (&["tail", "ledger.transfers", "--consumer", "reader"], name),
+        (&["migrate", "export", "--app", "ledger"], name),
+        (&["status"], &level),
+        (&["level", "show"], &level),
+        (&["members", "list"], "127.0.0.1"),
+        (&["app", "list"], "ledger"),
+        (&["app", "show", "ledger"], "accounts"),
+        (&["change", "list"], "ledger"),
+        (&["stream", "list"], "ledger.transfers"),
+        (&["consumer", "list"], "reader"),
+        (&["topic", "list"], "orders"),
+        (&["settings", "list"], "stream-retain-bytes"),
+        (&["role", "list"], "admin"),
+        (&["audit"], "ledger"),
+        (&["backup", "--to", &backup], "backed up"),
+    ];
+    for (arguments, expected) in commands {
+        let output = ok(old, cluster, arguments);
+        assert!(output.contains(expected), "after {name}, {arguments:?}: {output}");
+    }
+    for change in ok(old, cluster, &["change", "list", "--all", "--json"]).lines() {
+        ok(old, cluster, &["change", "show", &json_of(change)["id"].to_string()]);
+    }
+}
+
+#[test]
+fn every_new_feature_has_a_step() {
+    for feature in Feature::ALL.iter().filter(|feature| feature.level() > RELEASED_LEVEL) {
+        let has_step = STEPS.iter().any(|step| step.features.contains(feature));
+        assert!(has_step, "add a step that uses {feature:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_command_line_works_with_new_features() {
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let mut cluster = LocalCluster::start(program(), 3, environment).await.unwrap();
+    install(&old, &cluster, "ledger-1");
+    open_account(&old, &cluster, "bank");
+    ok(&old, &cluster, &["topic", "create", "orders"]);
+    for step in STEPS {
+        (step.run)(&mut cluster).await;
+        use_released_command_line(&old, &cluster, step.name);
+    }
+}

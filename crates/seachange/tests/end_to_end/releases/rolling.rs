@@ -1,0 +1,160 @@
+//! Rolling upgrades from each release, and rollbacks before the level rises.
+
+use std::process::{Command, Stdio};
+
+use seachange::local_cluster::LocalCluster;
+use serde_json::Value;
+
+use super::{Release, V0_1_0, V0_2_0, all_hold_the_same, comes, install, ok, open_account, replace};
+use crate::binary::{CommandLine, program};
+use crate::load::Load;
+use crate::signed::{Certificates, Signed};
+
+/// Node 0 starts as the leader, and is replaced first, second or last. The two followers are interchangeable.
+const ORDERS: [[usize; 3]; 3] = [[0, 1, 2], [2, 0, 1], [1, 2, 0]];
+/// The number of times that the file of 2,000 flights is sent for each order.
+const ROUNDS: usize = 15;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_from_0_1_0_loses_no_command() {
+    upgrade_under_load(V0_1_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_from_0_2_0_loses_no_command() {
+    upgrade_under_load(V0_2_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_to_0_1_0_keeps_all_data() {
+    upgrade_and_roll_back(V0_1_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_to_0_2_0_keeps_all_data() {
+    upgrade_and_roll_back(V0_2_0).await;
+}
+
+async fn upgrade_under_load(release: Release) {
+    let Some(old) = release.binary() else { return };
+    let environment = environment::real::environment();
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("flights.ndjson");
+    let flights = include_str!("../../data/flights-2k.ndjson");
+    std::fs::write(&file, flights.repeat(ROUNDS)).unwrap();
+    for (number, order) in ORDERS.into_iter().enumerate() {
+        let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+        install(&old, &cluster, "flights-1");
+        // Clients of both releases, in turn.
+        let client = [&*old, program()][number % 2];
+        let sender = Command::new(client)
+            .args(["send", "flights", "flight", "--json", "--timeout", "60", "--file"])
+            .arg(&file)
+            .env("SEACHANGE_AT", cluster.addresses().join(","))
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        replace(&mut cluster, order[0], program()).await;
+        // Half-way an application is installed, by the other release's command line.
+        install([program(), &*old][number % 2], &cluster, "ledger-1");
+        replace(&mut cluster, order[1], program()).await;
+        let leader = cluster.leader().await.unwrap();
+        cluster.kill(leader).unwrap();
+        cluster.restart(leader).await.unwrap();
+        replace(&mut cluster, order[0], &old).await;
+        replace(&mut cluster, order[0], program()).await;
+        replace(&mut cluster, order[2], program()).await;
+        let sent = sender.wait_with_output().unwrap();
+        assert!(
+            sent.status.success(),
+            "{order:?}: {}",
+            String::from_utf8_lossy(&sent.stdout)
+        );
+        let sent: Value = serde_json::from_slice(&sent.stdout).unwrap();
+        assert_eq!(sent["applied"], 2000 * ROUNDS as u64, "{order:?}: {sent}");
+        all_hold_the_same(&cluster).await;
+        let rows = ok(&old, &cluster, &["scan", "flights", "airports", "--all"]);
+        let counted: u64 = rows
+            .lines()
+            .filter_map(|row| serde_json::from_str::<Value>(row.split('\t').nth(1)?).ok()?["flights"].as_u64())
+            .sum();
+        assert_eq!(counted, 2000 * ROUNDS as u64, "{order:?}");
+        cluster.stop().await;
+    }
+}
+
+/// Checks that the release can read the log, state, snapshots and backups that this version writes at the release's level.
+async fn upgrade_and_roll_back(release: Release) {
+    let Some(old) = release.binary() else { return };
+    let environment = environment::real::environment();
+    let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+    install(&old, &cluster, "ledger-1");
+    let load = Load::start(&cluster, environment, "account");
+    for node in 0..3 {
+        replace(&mut cluster, node, program()).await;
+        load.goes_on().await;
+    }
+    let place = tempfile::tempdir().unwrap();
+    let [backup, restored] = ["backup", "restored"].map(|name| place.path().join(name).display().to_string());
+    // This also makes a node write a snapshot.
+    ok(program(), &cluster, &["backup", "--to", &backup]);
+    for node in 0..3 {
+        load.goes_on().await;
+        if node == 1 {
+            cluster.kill(node).unwrap();
+            cluster.set_program(node, &old);
+            cluster.restart(node).await.unwrap();
+        } else {
+            replace(&mut cluster, node, &old).await;
+        }
+    }
+    let opened = load.end().await;
+    open_account(&old, &cluster, "last");
+    all_hold_the_same(&cluster).await;
+    let accounts = ok(&old, &cluster, &["scan", "ledger", "accounts", "--all"]);
+    assert_eq!(accounts.lines().count() as u64, opened + 1);
+    for node in cluster.nodes() {
+        ok(&old, &cluster, &["verify", "--at", node.http()]);
+    }
+    ok(&old, &cluster, &["restore", "--from", &backup, "--data", &restored]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_the_first_release_is_upgraded_and_secured_and_no_request_fails() {
+    let Some(old) = V0_1_0.binary() else {
+        return;
+    };
+    let environment = environment::real::environment();
+    let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+    install(&old, &cluster, "ledger-1");
+    let certificates = Certificates::new();
+    let plain = Load::start(&cluster, environment.clone(), "plain");
+    plain.goes_on().await;
+    // One restart of each node brings the binary and the certificate.
+    for node in 0..3 {
+        cluster.add_flags(node, certificates.flags());
+        replace(&mut cluster, node, program()).await;
+        plain.goes_on().await;
+    }
+    let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
+    secure.goes_on().await;
+    let mut sent = plain.end().await;
+    let anonymous = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    assert!(comes(&environment, || anonymous.run(&["level", "raise"]).code == 0).await);
+    secure.goes_on().await;
+    let admin = certificates.administrator(&cluster, 0, "admin");
+    admin.ok(&["role", "give", "client", "ada"]);
+    admin.ok(&["access", "require"]);
+    secure.goes_on().await;
+    admin.ok(&["tls", "require", "--finalize"]);
+    secure.goes_on().await;
+    sent += secure.end().await;
+    assert_eq!(
+        admin.ok(&["scan", "ledger", "accounts", "--all"]).lines().count() as u64,
+        sent
+    );
+    anonymous.fails(&["status"], "unauthenticated");
+    assert!(CommandLine::of(&cluster).run(&["status"]).err.contains("TLS"));
+    cluster.stop().await;
+}
