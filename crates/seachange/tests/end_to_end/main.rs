@@ -24,9 +24,12 @@ mod observe;
 mod one_node;
 mod peers;
 mod planning;
+#[path = "../../../../testing/prerequisites.rs"]
+mod prerequisites;
 mod releases;
 mod replay;
 mod roll;
+mod rust_api;
 mod secrets;
 mod security;
 mod send_file;

@@ -1,0 +1,16 @@
+//! One program per release, written against that release's Rust API. The programs are frozen: if one stops compiling or
+//! working, fix the API and not the program. See `docs/rust-api.md`.
+#![allow(deprecated, clippy::all)]
+
+mod release_0_1_0;
+mod release_0_2_0;
+
+#[test]
+fn program_for_0_1_0_still_works() {
+    release_0_1_0::main().unwrap();
+}
+
+#[test]
+fn program_for_0_2_0_still_works() {
+    release_0_2_0::main().unwrap();
+}
