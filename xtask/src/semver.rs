@@ -53,6 +53,7 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     }
     let mut problems = Vec::new();
     for library in libraries {
+        eprintln!("semver: {library}");
         let released = describe(root, baseline.cargo(), &baseline.directory, library)?;
         let current = describe(root, cargo(root), root, library)?;
         let mut check = Command::new(TOOL);
