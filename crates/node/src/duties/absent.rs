@@ -23,11 +23,6 @@ impl Absent {
         let gone = self.0.iter().filter(|(_, since)| now - **since >= long);
         gone.map(|(node, _)| *node).collect()
     }
-
-    /// Another node leads: what it has heard is not known here.
-    pub fn forget(&mut self) {
-        self.0.clear();
-    }
 }
 
 #[cfg(test)]

@@ -37,8 +37,4 @@ impl Duty for Changes {
             Some(Due::new(body, format!("taking a step of change {id}: {step:?}")))
         })
     }
-
-    fn resign(&mut self) {
-        self.absent.forget();
-    }
 }

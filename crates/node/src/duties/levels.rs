@@ -40,10 +40,6 @@ impl Duty for Levels {
             )
         })
     }
-
-    fn resign(&mut self) {
-        self.0 = None;
-    }
 }
 
 #[cfg(test)]

@@ -44,11 +44,6 @@ impl Duty for Members {
             )
         })
     }
-
-    fn resign(&mut self) {
-        self.absent.forget();
-        self.dead.forget();
-    }
 }
 
 /// Takes out voters that are dead, where more of the others may fail then.

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use environment::Moment;
-use machine::{Body, Catalog, Decision, Index, Level, NodeId, Role, TimeMs};
+use machine::{Body, Catalog, Decision, Index, Level, NodeId, TimeMs};
 use tracing::{debug, info, warn};
 
 use crate::executors::Hands;
@@ -79,12 +79,10 @@ trait Duty: Send {
     fn entries_max(&self) -> usize {
         1
     }
-
-    /// Another node leads: what was noted here is not known to be so any more.
-    fn resign(&mut self) {}
 }
 
-pub async fn run(hands: Hands) {
+/// Runs the duties for one term of leadership. `started` is when this node started.
+pub async fn run(hands: Hands, started: Moment) {
     let mut duties: [Box<dyn Duty>; 12] = [
         Box::new(fences::Fences),
         Box::new(deadlines::Deadlines),
@@ -97,24 +95,14 @@ pub async fn run(hands: Hands) {
         Box::new(collection::Collection::default()),
         Box::new(cleaning::Cleaner::default()),
         Box::new(retention::Trims::new(hands.retention, hands.streams.clone())),
-        Box::new(marks::Marks::new(
-            hands.options.scan_interval,
-            hands.environment.clock.now(),
-        )),
+        Box::new(marks::Marks::new(hands.options.scan_interval, started)),
     ];
     let mut seen = Index::default();
     let mut failed = String::new();
     while hands.news(&mut seen).await {
         let (view, now) = (hands.group.view(), hands.environment.clock.now());
-        let near = match view.role {
-            Role::Leader => hands.followers.look(&view.members, &hands.log, view.last, now),
-            Role::Follower | Role::Candidate | Role::Learner => BTreeSet::new(),
-        };
+        let near = hands.followers.look(&view.members, &hands.log, view.last, now);
         for duty in &mut duties {
-            if !hands.group.is_leader() {
-                duty.resign();
-                continue;
-            }
             for _ in 0..duty.entries_max() {
                 let (facts, members) = (hands.published.facts(), hands.group.view().members);
                 let levels = hands.leader.peers().levels();

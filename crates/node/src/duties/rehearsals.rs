@@ -24,10 +24,6 @@ impl Duty for Rehearsals {
         let what = format!("opening a window of the rehearsal of change {}", due.change);
         Some(Due::new(Body::OpenWindow(due), what))
     }
-
-    fn resign(&mut self) {
-        self.0.clear();
-    }
 }
 
 impl Rehearsals {

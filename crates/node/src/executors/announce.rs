@@ -5,7 +5,7 @@ use machine::{Body, Catalog, ClusterId, Genesis, Index, Level, NodeId, RegisterN
 use tracing::{info, warn};
 
 use super::Hands;
-use crate::limits::ANNOUNCE_AGAIN;
+use crate::limits::{ANNOUNCE_AGAIN, EXECUTOR_INTERVAL};
 
 pub async fn run(hands: Hands, register: RegisterNode) {
     let mut seen = Index::default();
@@ -14,6 +14,15 @@ pub async fn run(hands: Hands, register: RegisterNode) {
         follows: false,
     };
     loop {
+        if hands.is_stale_leader() {
+            // A registration computed from old state could drop a hold on the level, or found the cluster a second time.
+            let replayed = hands.published.applied.until(|| !hands.is_stale_leader());
+            timeout(&hands.environment, EXECUTOR_INTERVAL, replayed).await.ok();
+            if hands.published.applied.is_closed() {
+                return;
+            }
+            continue;
+        }
         let catalog = hands.published.catalog();
         let register = registration.as_of(&catalog, hands.node);
         if is_known(&catalog, &hands, &register) {

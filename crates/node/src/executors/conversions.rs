@@ -22,7 +22,7 @@ struct Batch {
 pub async fn run(hands: Hands) {
     let mut seen = Index::default();
     while hands.news(&mut seen).await {
-        while hands.group.is_leader() && !hands.published.changed.is_closed() {
+        while !hands.published.changed.is_closed() {
             let Some(next) = next(&hands.published.catalog()) else {
                 break;
             };

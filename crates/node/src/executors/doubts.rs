@@ -9,6 +9,7 @@ use machine::{Body, ChangeId, ClusterId, HandOver, HandoverStep, Index, Serving}
 use tracing::{info, warn};
 
 use super::Hands;
+use super::leader::require_current;
 use crate::limits::TAKEOVER_PAUSE;
 
 pub async fn run(hands: Hands) {
@@ -16,7 +17,7 @@ pub async fn run(hands: Hands) {
     // What each of them was said to keep this one waiting for.
     let mut told = BTreeMap::new();
     while hands.news(&mut seen).await {
-        while hands.group.is_leader() && !hands.published.changed.is_closed() {
+        while !hands.published.changed.is_closed() {
             let catalog = hands.published.catalog();
             let Serving::Doubtful { unheard, own, index } = &catalog.cluster.service.serving else {
                 break;
@@ -53,7 +54,7 @@ struct Doubt {
 impl Doubt {
     /// Asks the other cluster, and has the log say what came of it.
     async fn settle(&self, hands: &Hands, addresses: &[String]) -> Result<(), String> {
-        let (other, there) = (self.other.name(), hands.other_cluster(addresses)?);
+        let (other, there) = (self.other.name(), hands.other_cluster(addresses).await?);
         // Only a leader that a majority follows answers that: one that was left behind may not know that it has taken over.
         let record = there.handover().await.map_err(|error| error.to_string())?;
         if record.cluster != other {
@@ -69,7 +70,10 @@ impl Doubt {
                     "cluster {other} has taken over from the one whose backup this cluster began with"
                 ));
             }
-            Answer::Serves => (self.change(&there).await?, HandoverStep::Commit { fence: self.index }),
+            Answer::Serves => {
+                let change = self.change(&there, record.index).await?;
+                (change, HandoverStep::Commit { fence: self.index })
+            }
             Answer::ServesNot => {
                 let fence = Some(self.index);
                 (ChangeId(0), HandoverStep::Lift { fence })
@@ -85,9 +89,11 @@ impl Doubt {
         decided.map(drop).map_err(|error| error.to_string())
     }
 
-    /// By which change it has.
-    async fn change(&self, there: &Admin) -> Result<ChangeId, String> {
-        let all = there.takeovers().await.map_err(|error| error.to_string())?.takeovers;
+    /// Returns the change by which the other cluster took over, as of at least index `current` of its log.
+    async fn change(&self, there: &Admin, current: u64) -> Result<ChangeId, String> {
+        let list = there.takeovers().await.map_err(|error| error.to_string())?;
+        require_current(list.index, current)?;
+        let all = list.takeovers;
         let serves = |stage| matches!(stage, Stage::Switched | Stage::Finalized);
         let own = self.own.name();
         let mut from_here = all.iter().rev().filter(|one| one.cluster == own && serves(one.stage));

@@ -8,6 +8,7 @@ mod departure;
 mod doubts;
 mod fitness;
 mod introduction;
+mod leader;
 mod leadership;
 mod members;
 mod migrations;
@@ -26,7 +27,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use client::{Admin, Options};
 use environment::Environment;
 use host::Registry;
 use machine::{Cluster, RegisterNode};
@@ -40,7 +40,7 @@ use crate::clocks::Clocks;
 use crate::duties::{self, Retention};
 use crate::fitness::Fitness;
 use crate::followers::Followers;
-use crate::limits::{EXECUTOR_INTERVAL, MIGRATION_CALL_TIMEOUT};
+use crate::limits::EXECUTOR_INTERVAL;
 use crate::measures::Measures;
 use crate::node::UpkeepOptions;
 use crate::published::Published;
@@ -104,17 +104,10 @@ impl Hands {
         self.environment
             .spawn("announce", announce::run(self.clone(), register));
         self.environment.spawn("modules", modules::run(self.clone()));
-        self.environment.spawn("duties", duties::run(self.clone()));
         self.environment.spawn("stages", stages::run(self.clone()));
         self.environment.spawn("clocks", clocks::run(self.clone()));
-        self.environment.spawn("conversions", conversions::run(self.clone()));
-        self.environment.spawn("migrations", migrations::run(self.clone()));
-        self.environment.spawn("takeover", takeover::run(self.clone()));
-        self.environment.spawn("way back", way_back::run(self.clone()));
-        self.environment.spawn("doubts", doubts::run(self.clone()));
         self.environment.spawn("verification", verification::run(self.clone()));
         self.environment.spawn("rehearsals", rehearsals::run(self.clone()));
-        self.environment.spawn("members", members::run(self.clone()));
         self.environment.spawn("security", security::run(self.clone()));
         self.environment.spawn("leadership", leadership::run(self.clone()));
         self.environment.spawn("fitness", fitness::run(self.clone()));
@@ -130,16 +123,19 @@ impl Hands {
         self.environment.spawn("departure", departure::run(self.clone()));
         self.environment
             .spawn("standing", standing::run(self.clone(), standing));
+        self.start_leader_tasks();
     }
 
-    /// Another cluster, which answers itself, whoever has taken over from it.
-    ///
-    /// # Errors
-    /// An address is none.
-    pub fn other_cluster(&self, addresses: &[String]) -> Result<Admin, String> {
-        let options = Options::new(addresses).named("another cluster");
-        let there = Admin::new(self.environment.clone(), options.deadline(MIGRATION_CALL_TIMEOUT));
-        there.map(|there| there.here()).map_err(|error| error.to_string())
+    /// Starts the tasks that decide for the cluster or contact another one. See [`leader`] for when they run.
+    fn start_leader_tasks(&self) {
+        let started = self.environment.clock.now();
+        self.spawn_leader_task("duties", move |hands| duties::run(hands, started));
+        self.spawn_leader_task("members", members::run);
+        self.spawn_leader_task("conversions", conversions::run);
+        self.spawn_leader_task("migrations", migrations::run);
+        self.spawn_leader_task("takeover", takeover::run);
+        self.spawn_leader_task("way back", way_back::run);
+        self.spawn_leader_task("doubts", doubts::run);
     }
 
     /// Ends when something may have changed that an executor looks at, or after a while; false when the node stops.

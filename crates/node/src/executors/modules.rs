@@ -43,7 +43,10 @@ pub async fn run(hands: Hands) {
         }
         hands.published.prepared.set(applied);
         forget(&hands, &mut found);
-        report(&hands, &catalog, &found).await;
+        // A leader waits until it has applied its own report. During replay, an earlier entry may need this task to compile a module.
+        if !hands.is_stale_leader() {
+            report(&hands, &catalog, &found).await;
+        }
         if !hands.news(&mut seen).await {
             return;
         }

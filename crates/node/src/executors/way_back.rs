@@ -5,6 +5,7 @@ use machine::{Body, Catalog, ChangeId, Decision, Fence, Index, MigrationTable, P
 use tracing::{info, warn};
 
 use super::Hands;
+use super::leader::require_current;
 use crate::limits::TAKEOVER_PAUSE;
 
 pub async fn run(hands: Hands) {
@@ -15,7 +16,7 @@ pub async fn run(hands: Hands) {
         let Serving::HandedOver { fence, index } = &catalog.cluster.service.serving else {
             continue;
         };
-        if !hands.group.is_leader() || done == Some(*index) {
+        if done == Some(*index) {
             continue;
         }
         // It went on without entries that the other one has, so what changed since the switch is not all that is missing here.
@@ -60,9 +61,11 @@ fn is_planned(catalog: &Catalog, (fence, handed_over): (&Fence, Index), plan: &P
 
 /// Has the other way come what came there when it took over.
 async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, Index)) -> Result<(), String> {
-    let there = hands.other_cluster(&fence.addresses)?;
-    let takeovers = there.takeovers().await.map_err(|error| error.to_string())?.takeovers;
-    let takeover = takeovers.iter().find(|one| one.id == fence.change.0);
+    let there = hands.other_cluster(&fence.addresses).await?;
+    let current = there.handover().await.map_err(|error| error.to_string())?.index;
+    let list = there.takeovers().await.map_err(|error| error.to_string())?;
+    require_current(list.index, current)?;
+    let takeover = list.takeovers.iter().find(|one| one.id == fence.change.0);
     let Some((takeover, opened)) = takeover.and_then(|one| Some((one, one.switch_index?))) else {
         return Err("it has not opened yet".to_owned());
     };
@@ -70,11 +73,12 @@ async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, I
         // There is to be none.
         return Ok(());
     }
-    let all = there.migrations().await.map_err(|error| error.to_string())?.migrations;
+    let all = there.migrations().await.map_err(|error| error.to_string())?;
+    require_current(all.index, opened)?;
     let own = catalog.cluster.id.name();
     // All that came up to the fence ended when it opened.
     let behind = |one: &&MigrationRecord| one.cluster == own && one.follow && one.ended == Some(opened);
-    let behind = all.iter().filter(behind);
+    let behind = all.migrations.iter().filter(behind);
     for one in behind {
         let tables: Vec<MigrationTable> = one.tables.iter().filter_map(back).collect();
         // What was left behind, or cannot be undone, is not to come as if it were new there.

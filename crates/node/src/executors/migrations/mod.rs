@@ -46,7 +46,7 @@ struct Reader {
     due: Moment,
     /// Of streams: the place of the one that had something last, so that each has its turn.
     turn: usize,
-    /// Whether this leader has noted some trouble with it.
+    /// Whether the log may record a problem that a successful read must clear.
     is_troubled: bool,
 }
 
@@ -72,11 +72,7 @@ pub async fn run(hands: Hands) {
     let mut seen = Index::default();
     let mut readers = Readers::new();
     while hands.news_within(MIGRATION_FOLLOW_PAUSE, &mut seen).await {
-        while hands.group.is_leader() && !hands.published.changed.is_closed() && take_next(&hands, &mut readers).await {
-        }
-        if !hands.group.is_leader() {
-            readers.clear();
-        }
+        while !hands.published.changed.is_closed() && take_next(&hands, &mut readers).await {}
     }
 }
 
@@ -101,11 +97,16 @@ async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
         let job = Job { id, migration, fence };
         let now = hands.environment.clock.now();
         let due = |place| readers.get(&(id, place)).map_or(Moment::default(), |reader| reader.due);
+        // A problem that an earlier leader recorded is cleared by the first successful read.
+        let new_reader = || Reader {
+            is_troubled: !migration.trouble.is_empty(),
+            ..Reader::default()
+        };
         // Each has a place in the log of its own, so they need not wait for each other.
         let taking: Vec<(usize, Reader)> = job
             .next(due, now)
             .into_iter()
-            .map(|place| (place, readers.remove(&(id, place)).unwrap_or_default()))
+            .map(|place| (place, readers.remove(&(id, place)).unwrap_or_else(new_reader)))
             .collect();
         let taking = taking.into_iter().map(|(place, mut reader)| async move {
             let taken = match place < migration.plan.tables.len() {
@@ -206,7 +207,7 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
             if reader.changes.is_none() || reader.cursor != one.cursor {
                 let there = there(hands, migration, reader).await?;
                 (reader.fence, reader.asked) = (job.fence, hands.environment.clock.now());
-                reader.changes = Some(open(&there, migration, spec, one).await?);
+                reader.changes = Some(open(hands, &there, migration, spec, one).await?);
                 reader.cursor.clone_from(&one.cursor);
             }
             read(reader, rows_max).await?
@@ -265,7 +266,7 @@ async fn there(hands: &Hands, migration: &Migration, reader: &mut Reader) -> Res
         return Ok(there.clone());
     }
     let plan = &migration.plan;
-    let there = hands.other_cluster(&plan.from)?;
+    let there = hands.other_cluster(&plan.from).await?;
     let status = there.status().await.map_err(|error| error.to_string())?;
     let planned = plan.cluster.name();
     if status.cluster != planned {
@@ -280,6 +281,7 @@ async fn there(hands: &Hands, migration: &Migration, reader: &mut Reader) -> Res
 
 /// Asks for what comes behind the last row that was taken, and switches the table's feed on for it.
 async fn open(
+    hands: &Hands,
     there: &Admin,
     migration: &Migration,
     spec: &MigrationTable,
@@ -288,6 +290,8 @@ async fn open(
     let application = &migration.plan.application;
     // Changes must be kept from before the first row is read.
     if one.cursor.is_empty() {
+        // This writes to the other cluster, and `there` may have been created long ago.
+        hands.confirm_leadership().await?;
         let switched = there.switch_feed(application, &spec.from, true);
         switched.await.map_err(|error| error.to_string())?;
     }

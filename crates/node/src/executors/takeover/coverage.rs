@@ -1,18 +1,21 @@
 //! Whether all that another cluster has comes here. What does not would be left behind with its clients.
 
-use client::Admin;
+use client::{Admin, Error};
 use machine::kafka::is_partition;
 use machine::{AUDIT_STREAM, Catalog, ClusterId, TRANSFORM, Takeover, Version};
 
+use crate::executors::leader::require_current;
+
 /// Why this cluster cannot take over from that one, for people; that it gives no answer is an error.
-pub(super) async fn missing(
-    catalog: &Catalog,
-    takeover: &Takeover,
-    there: &Admin,
-) -> Result<Option<String>, client::Error> {
+pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admin) -> Result<Option<String>, Error> {
     let (cluster, left_behind) = (takeover.plan.cluster, &takeover.plan.left_behind);
     let mut missing = Vec::new();
-    for application in there.apps().await?.apps {
+    // The list of streams is linearizable, so its index tells whether the other lists are current.
+    let streams = there.streams().await?;
+    let current = streams.index;
+    let apps = there.apps().await?;
+    require_current(apps.index, current).map_err(Error::Unavailable)?;
+    for application in apps.apps {
         let name = &application.name;
         let Some(version) = application
             .in_force
@@ -27,29 +30,23 @@ pub(super) async fn missing(
                 "version {version} of {name} answers there, and an earlier one here, which may not know all commands: upgrade it here first"
             )));
         }
-        for table in there.tables(name).await?.tables {
+        let tables = there.tables(name).await?;
+        require_current(tables.index, current).map_err(Error::Unavailable)?;
+        for table in tables.tables {
             let full = format!("{name}.{}", table.name);
             if !left_behind.contains(&full) && !comes(catalog, cluster, name, &table.name) {
                 missing.push(full);
             }
         }
     }
-    let (partitions, streams): (Vec<_>, Vec<_>) = there
-        .streams()
-        .await?
+    let (partitions, streams): (Vec<_>, Vec<_>) = streams
         .streams
         .into_iter()
         .partition(|stream| is_partition(&stream.name));
     // A cluster without any may be of a release that cannot be asked for them.
     if !partitions.is_empty()
-        && let Some(topic) = there
-            .topics()
-            .await?
-            .topics
-            .iter()
-            .find(|topic| !left_behind.contains(&topic.name))
+        && let Some(name) = remaining_topic(there, left_behind, current).await?
     {
-        let name = &topic.name;
         return Ok(Some(format!(
             "it has the plain topic {name}, and no migration brings those: copy it with Kafka's clients, and say --leave {name}"
         )));
@@ -74,6 +71,14 @@ pub(super) async fn missing(
             missing.join(", ")
         )
     }))
+}
+
+/// Returns the name of a plain topic that was not explicitly left behind.
+async fn remaining_topic(there: &Admin, left_behind: &[String], current: u64) -> Result<Option<String>, Error> {
+    let list = there.topics().await?;
+    require_current(list.index, current).map_err(Error::Unavailable)?;
+    let mut names = list.topics.into_iter().map(|topic| topic.name);
+    Ok(names.find(|name| !left_behind.contains(name)))
 }
 
 /// The application that has the collections of documents.

@@ -41,7 +41,7 @@ pub async fn run(hands: Hands) {
     while hands.news(&mut seen).await {
         loop {
             let catalog = hands.published.catalog();
-            let takeover = catalog.takeover().filter(|_| hands.group.is_leader());
+            let takeover = catalog.takeover();
             let Some((id, takeover)) = takeover.filter(|_| !hands.published.changed.is_closed()) else {
                 talk = None;
                 break;
@@ -61,9 +61,7 @@ pub async fn run(hands: Hands) {
                 Next::Silent(why) => be_patient(&hands, takeover, talk, why).await,
             }
         }
-        if hands.group.is_leader() {
-            tell_addresses(&hands, &mut told).await;
-        }
+        tell_addresses(&hands, &mut told).await;
     }
 }
 
@@ -82,16 +80,16 @@ async fn be_patient(hands: &Hands, takeover: &Takeover, talk: &mut Talk, why: St
 
 async fn go_on(hands: &Hands, catalog: &Catalog, takeover: &Takeover, talk: &mut Talk) -> Next {
     let id = talk.id;
-    let there = match hands.other_cluster(&takeover.plan.from) {
+    if let Some(fence) = takeover.fence.filter(|_| takeover.decided) {
+        return open(hands, id, fence).await;
+    }
+    let there = match hands.other_cluster(&takeover.plan.from).await {
         Ok(there) => there,
-        Err(why) => return fail(hands, id, why, false).await,
+        Err(why) => return Next::Silent(why),
     };
     let Some(fence) = takeover.fence else {
         return stop_there(hands, catalog, (takeover, &there), talk).await;
     };
-    if takeover.decided {
-        return open(hands, id, fence).await;
-    }
     let asked = |step| request(catalog, takeover, id, step);
     if let Some(reason) = &takeover.giving_up {
         return match there.hand_over(&asked(HandoverStepName::Lift)).await {
@@ -290,12 +288,12 @@ async fn tell_addresses(hands: &Hands, told: &mut Vec<String>) {
     let Some((id, takeover)) = last.filter(|_| *told != now && catalog.serves()) else {
         return;
     };
-    if let Ok(there) = hands.other_cluster(&takeover.plan.from) {
+    if let Ok(there) = hands.other_cluster(&takeover.plan.from).await {
         // It may be gone, and then needs to know nothing.
         let asked = request(&catalog, takeover, id, HandoverStepName::Fence);
         let _ = there.hand_over(&asked).await;
+        *told = now;
     }
-    *told = now;
 }
 
 /// What is written here once this cluster serves goes back to the other one: that needs the feeds of the tables.
