@@ -79,6 +79,10 @@ pub(super) async fn run(broker: Arc<Broker>) {
         if broker.coordinate().await.is_err() {
             continue;
         }
+        // A coordinator that lags or is parked would evict members for a phase that the group has already left.
+        if broker.due().is_empty() || broker.fresh().await.is_err() {
+            continue;
+        }
         let mut queued = Vec::new();
         for operation in broker.due() {
             queued.push(
