@@ -1,5 +1,7 @@
 //! `/v1/handover`: another cluster takes over from this one.
 
+mod stale;
+
 use std::sync::Arc;
 
 use axum::Json;
@@ -11,15 +13,17 @@ use client::wire::{
     ServedBy,
 };
 use machine::codec::Codec;
-use machine::{Body, ChangeId, ClusterId, Consistency, HandOver, HandoverStep, Heirs, Index, Serving};
+use machine::{Body, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Heirs, Index, Serving};
 
 use super::body::{self, Media};
 use super::extract::{Parameters, UrlQuery};
 use super::migrations::other_cluster;
 use super::problems::{ANY, READ, WRITE, problems};
-use super::{Api, check_numbers, cursor, parse};
+use super::{Api, check_numbers, cursor, decided, index_of, parse};
 use crate::codes::{self, Refusal};
+use crate::forward::Forward;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::router::{Routed, Work};
 
 problems!(ShowProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
@@ -65,7 +69,8 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<HandoverRec
 /// Hand over to another cluster
 ///
 /// The leader of the cluster that takes over asks for it. Behind a `fence` this cluster holds up what its clients ask for, for some seconds at
-/// most. With `commit` the other one serves; with `lift`, or where neither comes in time, this one does.
+/// most. With `commit` the other one serves; with `lift`, or where neither comes in time, this one does. A `fence` of a takeover
+/// that has ended is refused.
 #[utoipa::path(
     post, path = "/v1/handover", tag = "migrations", operation_id = "hand_over",
     request_body(content = HandoverRequest, description = "Who takes over, and the step.", example = json!({
@@ -105,9 +110,42 @@ pub(super) async fn step(State(api): State<Arc<Api>>, request: Request) -> Resul
         },
     };
     let change = ChangeId(asked.change);
-    let body = Body::HandOver(HandOver { to, change, step });
-    api.done(request, body, true, |index| HandoverDecided { index: index.0 })
-        .await
+    propose_unless_stale(&api, request, HandOver { to, change, step }, fence).await
+}
+
+/// Routes the request to the leader, which checks it before every attempt: a request that was held may have become stale.
+async fn propose_unless_stale(
+    api: &Api,
+    request: Forward,
+    asked: HandOver,
+    known_fence: Option<Index>,
+) -> Result<Response, Refusal> {
+    let (body, catalog) = (Body::HandOver(asked.clone()), api.cluster.catalog());
+    api.doorkeeper.foresee(&request.asker(), &body.wish(&catalog))?;
+    let work = Work {
+        bytes: request.body.len(),
+        repeatable: true,
+        time_max: api.limits.request_time_max,
+        request,
+    };
+    let attempt = || async {
+        match stale::check(api, &asked, known_fence).await? {
+            Ok(checked) => {
+                let body = work.request.asked(Body::HandOver(checked), &api.cluster.catalog());
+                api.cluster.propose(body).await
+            }
+            Err(refusal) => Ok(refusal),
+        }
+    };
+    match api.router.route(&work, attempt).await? {
+        Routed::Here(Decision::Done { index }) => Ok(decided(index, HandoverDecided { index: index.0 })),
+        Routed::Here(Decision::Refused { code, reason }) => Err(codes::of_refused(code, &reason)),
+        Routed::Here(decision) => Err(codes::unexpected(&decision)),
+        Routed::Elsewhere(response) => {
+            api.show_here(index_of(response.headers())).await;
+            Ok(response)
+        }
+    }
 }
 
 /// Serve again

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use client::{Client, Options};
 use edge::limits::PASSED_MAX;
-use machine::{ChangeId, ClusterId, Fence, Index, Serving, SubmitError, TimeMs};
+use machine::{
+    Body, Change, ChangeId, ClusterId, Fence, Index, PlanTakeover, Serving, Stage, Subject, SubmitError, Takeover,
+    TimeMs,
+};
 use serde_json::json;
 
 use crate::fake::Fake;
@@ -110,4 +113,107 @@ async fn a_client_of_the_old_cluster_goes_on_at_the_new_one() {
         ),
         (1, 1)
     );
+}
+
+/// The id of every fake cluster, unless a test changes it.
+const BLUE: ClusterId = ClusterId(0xc1);
+const GREEN: ClusterId = ClusterId(2);
+
+/// Blue has handed over to green under change 7 at fence 9.
+async fn blue_and_green() -> (Served, Served) {
+    let (blue, green) = both().await;
+    green.fake.change_with(|state| state.catalog.cluster.id = GREEN);
+    (blue, green)
+}
+
+fn takeover(from: ClusterId, stage: Stage, before: Serving) -> Change {
+    let plan = PlanTakeover {
+        from: Vec::new(),
+        cluster: from,
+        hold_ms: 1,
+        left_behind: Vec::new(),
+    };
+    Change {
+        subject: Subject::Takeover(Takeover {
+            plan,
+            fence: None,
+            last: Default::default(),
+            carried: false,
+            giving_up: None,
+            decided: false,
+            cleared: false,
+            before,
+            predecessors: Default::default(),
+        }),
+        ..crate::fake::change(stage)
+    }
+}
+
+/// Sends green's request to blue. Returns the change id that blue proposed, or the error code.
+async fn request(blue: &Served, green: &Served, step: &str, change: u64, fence: Option<u64>) -> Result<u64, String> {
+    let body = json!({
+        "cluster": BLUE.name(), "to": GREEN.name(), "change": change, "step": step, "fence": fence,
+        "addresses": [green.edge.address().to_string()],
+    });
+    let response = blue.browser.post("/v1/handover", &body.to_string()).await;
+    let proposed = blue.fake.state.lock().bodies.pop();
+    match proposed {
+        Some(Body::HandOver(proposed)) => Ok(proposed.change.0),
+        Some(other) => panic!("{other:?}"),
+        None => Err(response.problem().1),
+    }
+}
+
+#[tokio::test]
+async fn stale_fence_does_not_replace_handover() {
+    let (blue, green) = blue_and_green().await;
+    let refused = Err("change_refused".to_owned());
+    assert_eq!(request(&blue, &green, "fence", 3, Some(4)).await, refused);
+    assert_eq!(request(&blue, &green, "fence", 3, None).await, refused);
+    assert_eq!(request(&blue, &green, "fence", 7, Some(9)).await, Ok(7), "addresses");
+    assert_eq!(request(&blue, &green, "fence", 7, None).await, Ok(7), "retry");
+}
+
+#[tokio::test]
+async fn stale_fence_does_not_stop_serving_cluster() {
+    let (blue, green) = blue_and_green().await;
+    // The node has not applied the revert yet when the request arrives.
+    blue.fake.change_with(|state| {
+        let mut reverted = state.catalog.clone();
+        let before = std::mem::take(&mut reverted.cluster.service.serving);
+        let back = takeover(GREEN, Stage::Switched, before);
+        reverted.changes.insert(ChangeId(20), back);
+        state.caught_up = Some(reverted);
+    });
+    let refused = Err("change_refused".to_owned());
+    assert_eq!(request(&blue, &green, "fence", 7, Some(9)).await, refused);
+    assert_eq!(request(&blue, &green, "fence", 7, None).await, refused);
+    assert_eq!(request(&blue, &green, "fence", 8, None).await, Ok(8), "new takeover");
+}
+
+#[tokio::test]
+async fn recovered_sender_may_reuse_change_id() {
+    let (blue, green) = blue_and_green().await;
+    let again = takeover(BLUE, Stage::Preparing, Serving::Here);
+    green
+        .fake
+        .change_with(|state| state.catalog.changes.insert(ChangeId(3), again));
+    assert_eq!(request(&blue, &green, "fence", 3, None).await, Ok(3));
+
+    // The same state on a node that is replaying proves nothing.
+    green.fake.change_with(|state| {
+        state.parked = Some("compiling".to_owned());
+        state.confirmations.push_back(Ok(Index(50)));
+    });
+    let unverified = request(&blue, &green, "fence", 3, None).await;
+    assert_eq!(unverified, Err("unavailable".to_owned()));
+}
+
+#[tokio::test]
+async fn commit_is_matched_by_its_fence() {
+    let (blue, green) = blue_and_green().await;
+    for step in ["commit", "lift"] {
+        assert_eq!(request(&blue, &green, step, 12, Some(9)).await, Ok(7));
+        assert_eq!(request(&blue, &green, step, 12, Some(8)).await, Ok(12));
+    }
 }

@@ -1,0 +1,115 @@
+//! Rejects handover requests that belong to a takeover that has ended.
+//!
+//! Such a request is either delayed, or comes from a node of release 0.2.0 that is replaying its log. Apply would accept it, and then
+//! fence a cluster that serves or forget which takeover it handed over to. Apply is frozen for released levels, so the leader checks
+//! each request against its current state immediately before it proposes the entry.
+
+use client::wire::Stage;
+use machine::{
+    Catalog, ChangeId, ClusterId, Decision, HandOver, HandoverStep, Index, Role, Serving, Subject, SubmitError, refused,
+};
+
+use crate::http::Api;
+use crate::http::migrations::other_cluster;
+
+/// What the receiver's own state says about a request.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    /// Propose it under this change id.
+    Accept(ChangeId),
+    Reject,
+    /// The change id is not newer than a completed takeover. Only a sender that lost log entries can use such an id again.
+    AskSender,
+}
+
+/// Returns the entry to propose, or the refusal of a stale request. `known_fence` is the `fence` field of the request.
+///
+/// # Errors
+/// This node is not a confirmed leader, or the sender could not be asked.
+pub(super) async fn check(
+    api: &Api,
+    asked: &HandOver,
+    known_fence: Option<Index>,
+) -> Result<Result<HandOver, Decision>, SubmitError> {
+    let status = api.cluster.status();
+    if status.role != Role::Leader {
+        return Err(SubmitError::NotLeader { leader: status.leader });
+    }
+    let fresh = api.cluster.fresh().await;
+    fresh.map_err(|_| SubmitError::NotLeader { leader: None })?;
+    let change = match judge(&api.cluster.catalog(), asked, known_fence) {
+        Verdict::Accept(change) => change,
+        Verdict::AskSender if is_in_progress(api, asked).await? => asked.change,
+        Verdict::AskSender | Verdict::Reject => {
+            let (change, sender) = (asked.change, asked.to.name());
+            tracing::info!(%change, sender, "rejected a stale handover request");
+            let reason = format!("takeover {change} of cluster {sender} has ended; nothing was done");
+            return Ok(Err(refused("takeover_passed", reason)));
+        }
+    };
+    Ok(Ok(HandOver {
+        change,
+        ..asked.clone()
+    }))
+}
+
+fn judge(catalog: &Catalog, asked: &HandOver, known_fence: Option<Index>) -> Verdict {
+    let accept = Verdict::Accept(asked.change);
+    let successor = catalog.cluster.service.successor();
+    let successor = successor.filter(|fence| fence.to == asked.to);
+    let same_change = successor.is_some_and(|fence| fence.change == asked.change);
+    let same_fence = successor.filter(|fence| Some(fence.index) == known_fence);
+    match asked.step {
+        HandoverStep::Fence { .. } if same_change => accept,
+        // A sender that already knows its fence is updating its addresses. That must never create a fence.
+        HandoverStep::Fence { .. } if known_fence.is_some() => same_fence.map_or(Verdict::Reject, |_| accept),
+        HandoverStep::Fence { .. } if Some(asked.change) <= last_completed(catalog, asked.to) => Verdict::AskSender,
+        // The fence identifies the handover. A leader of release 0.2.0 may have replaced its change id with a stale one.
+        HandoverStep::Commit { .. } | HandoverStep::Lift { .. } => {
+            Verdict::Accept(same_fence.map_or(asked.change, |fence| fence.change))
+        }
+        HandoverStep::Fence { .. } | HandoverStep::Announce { .. } | HandoverStep::Reopen => accept,
+    }
+}
+
+/// Returns the highest change id under which this cluster is known to have handed over to `sender`.
+fn last_completed(catalog: &Catalog, sender: ClusterId) -> Option<ChangeId> {
+    let earlier = catalog.changes.values().filter_map(|change| match &change.subject {
+        Subject::Takeover(takeover) => Some(&takeover.before),
+        _ => None,
+    });
+    let states = earlier.chain([&catalog.cluster.service.serving]);
+    let completed = states.filter_map(|serving| match serving {
+        Serving::HandedOver { fence, .. } if fence.to == sender => Some(fence.change),
+        _ => None,
+    });
+    completed.max()
+}
+
+/// Asks the sending cluster whether its takeover is waiting for a fence.
+async fn is_in_progress(api: &Api, asked: &HandOver) -> Result<bool, SubmitError> {
+    let HandoverStep::Fence { addresses, .. } = &asked.step else {
+        return Ok(false);
+    };
+    let unverified = |why: String| {
+        SubmitError::Unavailable(format!(
+            "takeover {} seems to have ended, and cluster {} did not confirm that it is in progress ({why})",
+            asked.change,
+            asked.to.name()
+        ))
+    };
+    let sender = other_cluster(api, addresses).map_err(|refusal| unverified(refusal.0.detail))?;
+    // This read is linearizable. The list is not: a parked node returns the state that it has.
+    let record = sender.handover().await.map_err(|error| unverified(error.to_string()))?;
+    let list = sender.takeovers().await;
+    let list = list.map_err(|error| unverified(error.to_string()))?;
+    if record.cluster != asked.to.name() {
+        return Err(unverified(format!("cluster {} has its address", record.cluster)));
+    }
+    if list.index < record.index {
+        return Err(unverified("the node that responded is behind".to_owned()));
+    }
+    let own = api.cluster.catalog().cluster.id.name();
+    let mut takeovers = list.takeovers.iter();
+    Ok(takeovers.any(|one| one.id == asked.change.0 && one.cluster == own && one.stage == Stage::Preparing))
+}
