@@ -1,67 +1,57 @@
-//! A scenario in which the moment decides, at every moment that matters.
+//! Scenarios whose outcome depends on timing, run with their fault at every step of the change that it interrupts.
 
 use std::path::Path;
 
 use sim::explore::run_all;
-use sim::script::Script;
+use sim::script::{Act, Event, Script, Statement, Who};
 
-/// Seconds after which the network splits: from before the leader has heard of the plan to after the change is done, which takes 10 ms.
-const MOMENTS: [&str; 8] = ["0.001", "0.002", "0.003", "0.004", "0.006", "0.007", "0.008", "0.010"];
-
-/// The same for two clusters: from before the old one stops to after the new one has opened.
-const MOMENTS_BETWEEN_CLUSTERS: [&str; 12] = [
-    "0.008", "0.012", "0.014", "0.017", "0.020", "0.030", "0.040", "0.050", "0.058", "0.061", "0.063", "0.066",
-];
+const TAKEOVER: &str = "two-clusters-part-while-one-takes-over.txt";
 
 #[test]
-fn two_clusters_that_part_while_one_takes_over_are_never_both_served() {
-    at_each_moment(
-        "two-clusters-part-while-one-takes-over.txt",
-        ("wait 0.06\n", |text| text),
-        &MOMENTS_BETWEEN_CLUSTERS,
-    );
+fn takeover_survives_partition_at_every_step() {
+    check(TAKEOVER, &Event::TAKEOVER, |fault| vec![fault.clone()]);
 }
 
-/// What may be lost then: all of the new cluster, or one of the leaders.
-const LOST: [&str; 3] = ["power 4\npower 5\npower 6", "kill leader", "kill leader-beside"];
-
 #[test]
-fn whoever_is_lost_while_a_cluster_takes_over_one_of_them_serves() {
-    for lost in LOST {
-        let with = |text: String| text.replace("\npart\n", &format!("\n{lost}\n"));
-        let moments = MOMENTS_BETWEEN_CLUSTERS.iter().copied().step_by(2);
-        let moments: Vec<&str> = moments.collect();
-        at_each_moment(
-            "two-clusters-part-while-one-takes-over.txt",
-            ("wait 0.06\n", with),
-            &moments,
-        );
+fn takeover_survives_leader_loss_at_every_step() {
+    for leader in [Who::Leader, Who::LeaderBeside] {
+        check(TAKEOVER, &Event::TAKEOVER, |_| vec![Act::Kill(leader)]);
     }
 }
 
 #[test]
-fn a_replacement_never_needs_both_sides_of_a_split() {
-    at_each_moment(
-        "a-replacement-while-the-network-splits.txt",
-        ("wait 0.005\n", |text| text),
-        &MOMENTS,
-    );
+fn takeover_survives_power_loss_at_every_step() {
+    let new_cluster = [4, 5, 6].map(|number| Act::Power(Who::Node(number)));
+    check(TAKEOVER, &Event::TAKEOVER, |_| new_cluster.to_vec());
 }
 
-/// Runs a scenario with each of these moments in the place of its own, and with what else is to be otherwise.
-fn at_each_moment(scenario: &str, (own, otherwise): (&str, impl Fn(String) -> String), moments: &[&str]) {
+#[test]
+fn replacement_survives_partition_at_every_step() {
+    let scenario = "a-replacement-while-the-network-splits.txt";
+    check(scenario, &Event::MEMBERS, |fault| vec![fault.clone()]);
+}
+
+/// Runs a scenario once per event, with its triggers moved to that event and their actions replaced by `faults`.
+fn check(scenario: &str, events: &[Event], faults: impl Fn(&Act) -> Vec<Act>) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios").join(scenario);
-    let text = otherwise(std::fs::read_to_string(file).expect("the scenario"));
-    assert!(text.contains(own), "the scenario names its moment");
-    let at = |moment: &&str| -> Script {
-        let other = text.replace(own, &format!("wait {moment}\n"));
-        other.parse().expect("a script")
-    };
-    let scripts: Vec<Script> = moments.iter().map(at).collect();
-    let reports = run_all(&scripts).expect("runs");
-    for (moment, report) in moments.iter().zip(reports) {
-        if let Some(violation) = report.violation {
-            panic!("split after {moment} s: {violation}");
+    let text = std::fs::read_to_string(file).expect("the scenario");
+    let original: Script = text.parse().expect("a script");
+    let at = |event: &Event| {
+        let trigger = |fault| Statement::Now(Act::On(*event, Box::new(fault)));
+        let statements = original.statements.iter().flat_map(|statement| match statement {
+            Statement::Now(Act::On(_, fault)) => faults(fault).into_iter().map(trigger).collect(),
+            other => vec![other.clone()],
+        });
+        Script {
+            statements: statements.collect(),
+            ..original.clone()
         }
+    };
+    let scripts: Vec<Script> = events.iter().map(at).collect();
+    let reports = run_all(&scripts).expect("runs");
+    assert_eq!(reports.len(), events.len());
+    for (event, report) in events.iter().zip(reports) {
+        assert_eq!(report.violation, None, "fault at {event}:\n{}", report.script);
+        assert!(report.acted.contains(&event.to_string()), "{event} never occurred");
     }
 }
