@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::wire::Consistency;
-use client::{Admin, Options};
+use client::wire::{CommandReply, Consistency};
+use client::{Admin, HttpRequest, Options};
 use environment::Environment;
 
 use crate::clients::{Shared, read_index};
@@ -49,9 +49,13 @@ impl BurstClient {
     }
 
     async fn write(&mut self, admin: &Admin, bytes_max: u64) {
-        let bytes = usize::try_from(self.dice.between(0, bytes_max)).unwrap_or(0);
-        let payload = format!("{KEY}\"{}\"", "x".repeat(bytes));
-        if let Ok((reply, _)) = admin.submit_traced("bench", "put", 1, payload).await {
+        // Random letters, so that compression does not shrink the entry.
+        let letters = (0..self.dice.between(0, bytes_max)).map(|_| char::from(b'a' + self.dice.below(26) as u8));
+        let payload = format!("{KEY}\"{}\"", letters.collect::<String>());
+        let request = HttpRequest::post("/v1/apps/bench/commands/put?version=1", payload);
+        let request = request.header("content-type", "application/octet-stream");
+        let response = admin.http().send(&request).await;
+        if let Ok(reply) = response.and_then(|response| response.json::<CommandReply>()) {
             let mut history = self.shared.history.lock();
             history.note_write(reply.index);
             history.acknowledge(self.shared.world.now());

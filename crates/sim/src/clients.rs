@@ -106,6 +106,9 @@ impl Sender {
             let most = u64::try_from(self.pause.as_micros()).unwrap_or(u64::MAX);
             let pause = Duration::from_micros(self.dice.below(most.saturating_add(1)));
             self.environment.sleep(pause).await;
+            if self.shared.stop.load(Ordering::Relaxed) {
+                return;
+            }
             self.sent += 1;
             match self.dice.below(100) {
                 0..45 => self.transfer().await,

@@ -89,15 +89,26 @@ struct Plan {
 
 impl Plan {
     fn into_script(self, seed: u64, (nodes, beside): (Number, Number), level: Option<u16>) -> Script {
-        let Plan { mut acts, mut dice, .. } = self;
+        let Plan {
+            mut acts,
+            mut dice,
+            length,
+            ..
+        } = self;
         acts.sort_by_key(|(at, _)| *at);
         let sizes = sizes(&mut dice);
-        // Dozens of clients rest longer, which keeps the cost of a run about the same.
-        let (clients, rest_ms) = if dice.per_mille(150) {
-            (dice.between(12, 48), [400, 1500][dice.index(2)])
+        let clients = if dice.per_mille(150) {
+            dice.between(12, 48)
         } else {
-            (dice.between(1, 5), [20, 100, 400, 400][dice.index(4)])
+            dice.between(1, 5)
         };
+        // The cost of a run grows with its requests, so their number is drawn, and the clients' pauses follow from it.
+        let requests = if dice.per_mille(50) {
+            2000
+        } else {
+            dice.between(80, 300)
+        };
+        let rest_ms = 2 * clients * (length / MILLISECOND) / requests;
         Script {
             comments: Vec::new(),
             seed,

@@ -373,7 +373,7 @@ impl Run {
         }
         // Other tasks change nothing that these check.
         match name {
-            "applier" | "raft" | "process" => self.check_node(life)?,
+            "applier" | "raft" | "process" => self.check_node(life, name == "raft")?,
             "sessions" => self.sessions.lock().check()?,
             "client" => self.check_client()?,
             _ => {}

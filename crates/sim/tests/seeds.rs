@@ -33,3 +33,14 @@ fn the_same_seed_gives_the_same_trace_byte_for_byte() {
         assert_eq!(one.len(), other.len());
     }
 }
+
+#[test]
+fn burst_clients_are_acknowledged() {
+    let acknowledged = |statements: &str| {
+        let script = format!("nodes 1\nclients 1\nrest-ms 400\n---\n{statements}wait 1\n");
+        let report = run_apart(&script.parse().expect("a script"), false).expect("a run");
+        assert_eq!(report.violation, None);
+        report.acknowledged
+    };
+    assert!(acknowledged("burst 20 1000 100\n") > acknowledged("") + 50);
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ::machine::codec::{Codec, Reader};
 use ::machine::{Index, Role, StateDigest, Status, Term};
-use store::log::{Log, Record};
+use store::log::{Log, Record, Vote};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::durability::{Commit, Voters};
@@ -23,7 +23,11 @@ struct Seen {
     began: u64,
     applied: Index,
     compared: Index,
+    /// The log's last entry, commit index and vote.
+    raft: RaftState,
 }
+
+type RaftState = (Option<(Index, Term)>, Option<(Index, Term)>, Option<Vote>);
 
 /// Everything seen so far, of all nodes.
 #[derive(Default)]
@@ -53,6 +57,15 @@ pub struct News {
 pub type Finding = (&'static str, String);
 
 impl Watch {
+    /// Returns whether a node's log, commit index or vote has changed since the last call. This is much cheaper than a look,
+    /// and most steps of Raft tasks, such as heartbeats, change none of them.
+    pub fn has_raft_changed(&mut self, machine: &Machine) -> bool {
+        let shown = machine.shown.lock();
+        let Some(log) = &shown.log else { return false };
+        let now = (log.last(), log.read_committed(), log.read_vote());
+        std::mem::replace(&mut self.seen.entry(machine.number).or_default().raft, now) != now
+    }
+
     /// Looks at a node as it is now.
     ///
     /// # Errors

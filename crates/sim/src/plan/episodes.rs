@@ -67,7 +67,7 @@ pub fn plan(seed: u64) -> Option<Script> {
         nodes,
         level: u16::try_from(level).ok().filter(|_| dice.per_mille(300)),
         clients: dice.between(1, 4),
-        rest_ms: [40, 100, 400][dice.index(3)],
+        rest_ms: [100, 200, 400][dice.index(3)],
         sizes: sizes(&mut dice),
         statements: episodes.statements,
         ..Script::default()
@@ -97,6 +97,7 @@ impl Episodes {
 
     /// Runs an episode on a cluster that serves, and ends its faults afterwards.
     fn run(&mut self, episode: fn(&mut Episodes)) {
+        self.burst(u64::from(self.nodes), 1, 20);
         self.await_event(Event::Ack, 10_000);
         self.act(Act::Mark);
         episode(self);
@@ -161,6 +162,7 @@ impl Episodes {
             for who in failing {
                 self.acts([Act::DiskSound(who), Act::Start(who)]);
             }
+            self.burst(u64::from(self.nodes), 300, 20);
             self.await_event(Event::Ack, 3000);
         }
         if self.dice.flip() {
@@ -211,9 +213,13 @@ impl Episodes {
         }
         self.await_event(Event::Election, 3000);
         self.burst(6, 100, 20);
-        self.wait(50, 200);
+        for _ in 0..5 {
+            self.wait(2, 30);
+            self.burst(3, 1, 20);
+        }
+        self.wait(5, 30);
         self.act(Act::PutBackIfDetectable(copy));
-        self.await_event(Event::Start, 3000);
+        self.await_event(Event::Start, 1500);
         self.acts([Act::Cut(other, copy), Act::Cut(copy, other)]);
         self.acts([Act::Mend(LEADER, copy), Act::Mend(copy, LEADER), Act::Resume(LEADER)]);
         self.burst(6, 1500, 20);

@@ -39,7 +39,8 @@ impl Run {
     /// Does it; nothing where the node that is meant is not there.
     pub(super) fn act(&mut self, act: &Act) {
         self.world.trace(format_args!("act {act}"));
-        tracing::info!("act: {act}");
+        // The log shows the simulated time of the current environment.
+        environment::enter(&self.outside.environment, || tracing::info!("act: {act}"));
         if self.done(act).is_some() {
             let verb = act.to_string();
             self.acted.push(verb.split(' ').next().unwrap_or_default().to_owned());

@@ -61,11 +61,15 @@ impl Run {
     }
 
     /// Checks the Raft state of the node that ran last.
-    pub(super) fn check_node(&mut self, life: LifeId) -> Result<(), Finding> {
+    pub(super) fn check_node(&mut self, life: LifeId, is_raft_task: bool) -> Result<(), Finding> {
         let Some(machine) = self.fleet.of_life(life) else {
             return Ok(());
         };
-        let news = self.watches.entry(machine.founder).or_default().look(machine)?;
+        let watch = self.watches.entry(machine.founder).or_default();
+        if is_raft_task && !watch.has_raft_changed(machine) {
+            return Ok(());
+        }
+        let news = watch.look(machine)?;
         for (happened, event) in [(news.started, Event::Start), (news.elected, Event::Election)] {
             if happened {
                 self.triggers.fire(event, || Some(machine.number));

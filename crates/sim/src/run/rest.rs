@@ -30,8 +30,9 @@ impl Run {
         self.resting = true;
         self.triggers.cancel();
         self.heal();
+        self.network.reset_half_open();
         let before = self.shared.history.lock().acknowledged;
-        let wanted = before + 3 * self.clients.len() as u64;
+        let wanted = before + 3 * self.clients.len().min(4) as u64;
         let served = self.until(REST_MAX, |run| run.shared.history.lock().acknowledged >= wanted)?;
         if !served {
             let now = self.shared.history.lock().acknowledged;

@@ -23,6 +23,9 @@ pub(super) struct Content {
 
 impl Content {
     pub fn write(&mut self, offset: usize, bytes: &[u8]) {
+        if bytes.is_empty() {
+            return;
+        }
         let end = offset + bytes.len();
         for sector in offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES) {
             self.mark_dirty(sector);

@@ -69,6 +69,8 @@ pub struct Connection {
     pub address: SocketAddr,
     pub ways: [Way; 2],
     pub hangs: bool,
+    /// One side has lost power, and has not told the other.
+    pub is_abandoned: bool,
     /// The first bytes that the client sent.
     pub sent: Vec<u8>,
     pub(super) tap: Tap,
@@ -82,6 +84,7 @@ impl Connection {
             address,
             ways: [Way::default(), Way::default()],
             hangs: false,
+            is_abandoned: false,
             sent: Vec::new(),
             tap: Tap::default(),
         }
@@ -198,7 +201,7 @@ impl State {
             match farewell {
                 Farewell::Reset => self.send(world, id, direction, Piece::Reset),
                 // What it had sent may still come; nothing follows.
-                Farewell::Silence => {}
+                Farewell::Silence => connection.is_abandoned = true,
             }
         }
         self.forget_if_over(id);

@@ -148,6 +148,16 @@ impl SimNetwork {
         }
     }
 
+    /// Resets the connections whose other side is gone, instead of letting them time out.
+    pub fn reset_half_open(&self) {
+        let (mut state, mut wakers) = (self.state.lock(), Vec::new());
+        for connection in state.connections.values_mut().filter(|it| it.is_abandoned) {
+            connection.break_off(&mut wakers);
+        }
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
     /// From now on a port answers nobody, and the connections to it are gone.
     pub fn shut_port(&self, host: Host, port: u16) {
         let address = host.address(port);
