@@ -182,12 +182,6 @@ impl Fleet {
             return;
         };
         machine.config.kafka = kafka.and_then(|address| address.parse().ok());
-        // The data directory is provisioned, because the node does not sync its parent.
-        let disk = machine.offline_disk();
-        if disk.exists(&data()).is_ok_and(|exists| !exists) {
-            let created = disk.create_dir_all(&data());
-            created.and_then(|()| disk.sync_dir(Path::new("/"))).ok();
-        }
         machine.dark = false;
         network.set_dark(Host(number), false);
         machine.lives += 1;
