@@ -7,7 +7,7 @@ use std::time::Duration;
 use tracing::info;
 
 use super::Hands;
-use crate::peer::frames::Hello;
+use crate::peer::frames::{Dismissed, Hello};
 use crate::peer::whereabouts;
 
 /// How often a node that does not reach a majority looks for the members.
@@ -19,10 +19,9 @@ pub async fn run(hands: Hands, join: Option<String>) {
     let mut alone = 0;
     while hands.pause(INTRODUCTION_INTERVAL).await {
         // Not whether a leader is known: after a restart the last one is taken for that until there is another.
-        alone = match hands.clocks.sees_majority() {
-            true => 0,
-            false => alone + 1,
-        };
+        // Before its first entries the node knows no voters, and only the member that it joined can tell it of its removal.
+        let is_connected = !hands.published.catalog().voters.is_empty() && hands.clocks.sees_majority();
+        alone = if is_connected { 0 } else { alone + 1 };
         if alone > LOOKS_BEFORE {
             introduce(&hands, join.as_ref()).await;
         }
@@ -44,9 +43,13 @@ async fn introduce(hands: &Hands, join: Option<&String>) {
         if !asked.insert(address.clone()) {
             continue;
         }
-        // One that is down is asked again at the next look.
-        let Ok(answer) = whereabouts::ask(&hands.environment, &address, &hello).await else {
-            continue;
+        let answer = match whereabouts::ask(&hands.environment, &address, &hello).await {
+            Ok(answer) => answer,
+            Err(error) => match Dismissed::of(&error) {
+                Some(why) => return hands.upkeep.condition().removed(&why),
+                // A member that is down is asked again in the next round.
+                None => continue,
+            },
         };
         if answer.node != hands.node && peers.found(answer.node, &address) {
             info!(peer = %answer.node, address, "found a member at another address");
