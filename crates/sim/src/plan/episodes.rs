@@ -45,6 +45,9 @@ pub fn plan(seed: u64) -> Option<Script> {
     };
     if has_older_copy {
         // First, and without other faults: only a running leader can detect the copy.
+        if dice.per_mille(800) {
+            episodes.replace_founder_as_leader();
+        }
         episodes.run(Episodes::older_copy);
     } else if dice.per_mille(300) {
         episodes.background();
@@ -95,10 +98,17 @@ impl Episodes {
         }
     }
 
+    /// A starting node first calls the founder, and waits several seconds if that is cut off.
+    fn replace_founder_as_leader(&mut self) {
+        self.act(Act::Lead(Who::Node(2)));
+        self.await_event(Event::Election, 2000);
+    }
+
     /// Runs an episode on a cluster that serves, and ends its faults afterwards.
     fn run(&mut self, episode: fn(&mut Episodes)) {
         self.burst(u64::from(self.nodes), 1, 20);
         self.await_event(Event::Ack, 10_000);
+        self.statements.push(Statement::Until(Condition::Leader));
         self.act(Act::Mark);
         episode(self);
         self.act(Act::Heal);
@@ -106,14 +116,13 @@ impl Episodes {
 
     /// Followers elect a new leader while entries of the old one wait for their disks.
     fn stalled_election(&mut self) {
-        let kind = if self.dice.per_mille(800) {
-            FileKind::Log
-        } else {
-            FileKind::Vote
-        };
         for who in self.some_of(self.followers()) {
-            let ms = self.dice.between(600, 3000);
-            self.act(Act::Stall(who, kind, ms));
+            let ms = self.dice.between(900, 2500);
+            self.act(Act::Stall(who, FileKind::Log, ms));
+            if self.dice.per_mille(200) {
+                let ms = self.dice.between(100, 1500);
+                self.act(Act::Stall(who, FileKind::Vote, ms));
+            }
         }
         self.burst(6, 300, 100);
         self.await_event(Event::Append, 1000);
@@ -219,11 +228,11 @@ impl Episodes {
         }
         self.wait(5, 30);
         self.act(Act::PutBackIfDetectable(copy));
-        self.await_event(Event::Start, 1500);
+        self.await_event(Event::Start, 20_000);
         self.acts([Act::Cut(other, copy), Act::Cut(copy, other)]);
         self.acts([Act::Mend(LEADER, copy), Act::Mend(copy, LEADER), Act::Resume(LEADER)]);
         self.burst(6, 1500, 20);
-        self.wait(1000, 2500);
+        self.wait(700, 1500);
     }
 
     /// Kills the nodes or cuts their power, and starts them again at once.

@@ -101,6 +101,14 @@ impl Run {
     /// An undetected copy may lose acknowledged commands, as docs/members.md says, so random plans must not start one.
     fn put_back_if_detectable(&mut self, who: Who) -> Option<()> {
         let number = self.who(who)?;
+        let detectable = self.copy_is_detectable(number);
+        self.fleet.kill(number);
+        let put_back = detectable.and_then(|()| self.put_back(Who::Node(number)));
+        self.fleet.start(number);
+        put_back
+    }
+
+    fn copy_is_detectable(&self, number: Number) -> Option<()> {
         let leader = self.fleet.leader(FIRST).filter(|leader| *leader != number)?;
         let (leader, own) = (
             self.fleet.machine(leader)?.status()?,
@@ -109,13 +117,7 @@ impl Run {
         let matched = leader.members.iter().find(|member| member.node == own.node)?.matched?;
         // The copy may also hold entries that were not yet synced.
         let copied = self.copies.get(&number)?.0 + node::limits::ENTRIES_IN_FLIGHT_MAX as u64;
-        if leader.term != own.term || matched.0 <= copied {
-            return None;
-        }
-        self.fleet.kill(number);
-        self.put_back(Who::Node(number))?;
-        self.fleet.start(number);
-        Some(())
+        (leader.term == own.term && matched.0 > copied).then_some(())
     }
 
     /// The machine of a node that does not run.

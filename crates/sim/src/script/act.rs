@@ -159,7 +159,7 @@ pub enum Act {
     Copy(Who),
     /// That copy takes the place of what lies there now.
     PutBack(Who),
-    /// A follower restarts from that copy, but only if the leader knows it to hold more entries than the copy does.
+    /// A node restarts: from that copy if the leader knows it to hold more entries than the copy does, and normally otherwise.
     PutBackIfDetectable(Who),
     /// A process is killed, and started again after this many milliseconds.
     Restart(Who, u64),

@@ -70,6 +70,8 @@ struct Core {
     now: Nanos,
     /// How far the task that runs is ahead of `now`.
     ahead: Nanos,
+    /// How far its clock is set back, because it has already waited for a sync that it has yet to call.
+    behind: Nanos,
     numbers: u64,
     dice: Dice,
     queue: BTreeMap<Key, Event>,
@@ -121,6 +123,7 @@ impl World {
             core: Mutex::new(Core {
                 now: 0,
                 ahead: 0,
+                behind: 0,
                 numbers: 0,
                 dice: Dice::new(seed, "order"),
                 queue: BTreeMap::new(),
@@ -137,7 +140,11 @@ impl World {
     #[must_use]
     pub fn now(&self) -> Nanos {
         let core = self.0.core.lock();
-        core.now + core.ahead
+        (core.now + core.ahead).saturating_sub(core.behind)
+    }
+
+    fn set_behind(&self, time: Nanos) {
+        self.0.core.lock().behind = time;
     }
 
     /// The task that runs has waited for so long without giving way.

@@ -12,7 +12,7 @@ use environment::BoxFuture;
 use parking_lot::Mutex;
 
 use super::disk::SyncOutcome;
-use super::{FileKind, SimDisk, World, clock};
+use super::{FileKind, Nanos, SimDisk, World, clock};
 
 /// Returns the files that the worker of that name syncs in most of its steps.
 pub(super) fn files_of(name: &str) -> Option<FileKind> {
@@ -32,6 +32,8 @@ pub(super) struct Worker {
     task: BoxFuture<'static, ()>,
     /// Ends with the sync in progress.
     sync: Option<BoxFuture<'static, ()>>,
+    /// The time at which that sync began.
+    began: Nanos,
 }
 
 impl Worker {
@@ -42,6 +44,7 @@ impl Worker {
             kind,
             task,
             sync: None,
+            began: 0,
         }))
     }
 
@@ -50,14 +53,21 @@ impl Worker {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.sync.is_none() {
+            self.began = self.world.now();
+        }
         loop {
             let begin = || clock::sleep_until(&self.world, self.disk.sync_end(self.kind));
             ready!(self.sync.get_or_insert_with(begin).as_mut().poll(context));
             self.sync = None;
             // A stall that began meanwhile holds this sync too.
             if self.disk.stalled_until(self.kind) <= self.world.now() {
+                // The node measures its syncs, so up to the call its clock shows the time at which the wait began.
+                self.world.set_behind(self.world.now().saturating_sub(self.began));
                 let step = || self.task.as_mut().poll(context);
-                return self.disk.after_waiting(SyncOutcome::Completes, step);
+                let polled = self.disk.after_waiting(SyncOutcome::Completes, step);
+                self.world.set_behind(0);
+                return polled;
             }
         }
     }

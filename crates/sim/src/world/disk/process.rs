@@ -53,6 +53,7 @@ impl LifeDisk {
             Call::Read | Call::Write => state.dice.between(CALL_TIME / 2, CALL_TIME) * state.slowness(),
             Call::Sync(kind) => {
                 state.syncs += 1;
+                self.disk.world.set_behind(0);
                 let until = kind.and_then(|kind| state.stalls.get(&kind).copied());
                 let stalled = until.map_or(0, |until| until.saturating_sub(self.disk.world.now()));
                 match state.awaited.take() {
