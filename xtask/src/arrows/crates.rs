@@ -44,6 +44,8 @@ const OURS: [(&str, &[&str]); 14] = [
             "edge",
             "client",
             "credentials",
+            "kafka",
+            "sdk",
             "seachange",
         ],
     ),

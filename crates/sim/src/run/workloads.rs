@@ -1,15 +1,72 @@
-//! Starts the script's workloads, and brings them to an end after the faults.
+//! Starts the script's workloads, and checks after the faults that each makes progress and finishes.
 
-use super::Run;
+use super::rest::REST_MAX;
+use super::{Run, SET_UP_MAX};
+use crate::fleet::{FIRST, HTTP_PORT, Machine, data, outsider};
 use crate::oracles::watch::Finding;
 use crate::script::Script;
+use crate::workloads::{Target, Workload};
+use crate::world::{Dice, Host};
+
+/// The first of the workloads' machines.
+const HOST_FIRST: u8 = 90;
+/// Operations that each workload must complete after the faults have ended.
+const PROGRESS: u64 = 3;
+const OWNER_SECRET_BYTES_MAX: usize = 4096;
 
 impl Run {
-    pub(super) fn start_workloads(&mut self, _script: &Script) -> Result<(), Finding> {
-        self.workloads.check()
+    pub(super) fn start_workloads(&mut self, script: &Script) -> Result<(), Finding> {
+        if script.workloads.is_empty() {
+            return Ok(());
+        }
+        if script.beside > 0 && script.workloads.contains(&Workload::Kafka) {
+            return Err(("set-up", "the kafka workload does not support two clusters".to_owned()));
+        }
+        let target = Target {
+            addresses: self.addresses.clone(),
+            successor: self.beside().map(|it| self.fleet.addresses(it)).unwrap_or_default(),
+            owners: self.fleet.of_cluster(FIRST).filter_map(owner).collect(),
+        };
+        for &workload in &script.workloads {
+            let rng = Dice::new(script.seed, &workload.to_string());
+            let life = outsider(&self.world, &self.network, &rng, Host(HOST_FIRST + workload as u8));
+            let started = self.workloads.start(workload, &life.environment, target.clone(), rng);
+            started.map_err(|error| ("set-up", error.to_string()))?;
+            self.clients.push(life);
+        }
+        // At a lower level, the workloads set themselves up later, during the faults.
+        if self.supports_workloads() && !self.until(SET_UP_MAX, |run| run.workloads.have_completed(1))? {
+            return Err(("set-up", self.workloads.describe()));
+        }
+        Ok(())
     }
 
     pub(super) fn finish_workloads(&mut self) -> Result<(), Finding> {
+        if self.workloads.have_stopped() {
+            return self.workloads.check();
+        }
+        // A node that is still replaying its log may not show the cluster's level yet.
+        self.until(REST_MAX, |run| run.agrees() || run.supports_workloads())?;
+        if !self.supports_workloads() {
+            self.workloads.abandon();
+        }
+        self.workloads.stop_after(PROGRESS);
+        if !self.until(REST_MAX, |run| run.workloads.have_stopped())? {
+            return Err(("workloads make progress", self.workloads.describe()));
+        }
         self.workloads.check()
     }
+
+    fn supports_workloads(&self) -> bool {
+        let catalog = self.newest(FIRST).map(|cluster| cluster.catalog());
+        catalog.is_some_and(|catalog| self.workloads.features().all(|feature| catalog.has(feature)))
+    }
+}
+
+/// Returns a node's HTTP address and the secret of its data directory.
+fn owner(machine: &Machine) -> Option<(String, String)> {
+    let path = seachange::owner::path(&data());
+    let secret = machine.offline_disk().read_whole(&path, OWNER_SECRET_BYTES_MAX).ok()?;
+    let address = Host(machine.number).address(HTTP_PORT).to_string();
+    Some((address, String::from_utf8(secret).ok()?))
 }

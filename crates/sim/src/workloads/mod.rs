@@ -1,61 +1,196 @@
-//! Optional workloads that run in addition to the ledger clients.
+//! Optional workloads that run in addition to the ledger clients, each with its own invariants.
+//!
+//! A workload is one task on a client machine. It uses only the public protocols, retries through faults, and returns a
+//! [`Finding`] as soon as a response violates an invariant. When asked to stop, it makes its final checks and returns.
 
-use host::NativeApplication;
+mod context;
+mod documents;
+mod kafka;
+mod timers;
+mod tokens;
 
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use environment::Environment;
+use machine::Feature;
+use parking_lot::Mutex;
+
+pub use self::context::Target;
+use self::context::{Context, Status};
+pub use self::timers::application;
 use crate::oracles::watch::Finding;
+use crate::world::Dice;
+
+/// Seeds in a thousand that enable a given workload.
+const ENABLED_PER_MILLE: u64 = 200;
 
 /// A workload that a script can enable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
-    /// Idempotent producers and a consumer group.
+    /// Idempotent producers and a consumer group, over the Kafka protocol.
     Kafka,
+    /// Tokens that are created and revoked, and roles that are granted and withdrawn.
+    Tokens,
+    /// Clients that race to update documents with conditional writes.
+    Documents,
+    /// Timers that are set, replaced and cancelled.
+    Timers,
 }
 
-impl std::fmt::Display for Workload {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str("kafka")
+impl Workload {
+    const ALL: [Workload; 4] = [Workload::Kafka, Workload::Tokens, Workload::Documents, Workload::Timers];
+
+    fn name(self) -> &'static str {
+        match self {
+            Workload::Kafka => "kafka",
+            Workload::Tokens => "tokens",
+            Workload::Documents => "documents",
+            Workload::Timers => "timers",
+        }
+    }
+
+    /// Returns the feature that the cluster's level must include before the workload can begin.
+    #[must_use]
+    pub fn feature(self) -> Feature {
+        match self {
+            Workload::Kafka => Feature::Topics,
+            Workload::Tokens => Feature::Access,
+            Workload::Documents => Feature::Config,
+            Workload::Timers => Feature::Timers,
+        }
+    }
+
+    async fn run(self, context: &Context) -> Result<(), Finding> {
+        context.wait_for_level(self.feature().level()).await;
+        match self {
+            Workload::Kafka => kafka::run(context).await,
+            Workload::Tokens => tokens::run(context).await,
+            Workload::Documents => documents::run(context).await,
+            Workload::Timers => timers::run(context).await,
+        }
     }
 }
 
-impl std::str::FromStr for Workload {
+impl fmt::Display for Workload {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(self.name())
+    }
+}
+
+impl FromStr for Workload {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Workload, String> {
-        Err(format!("unknown workload {name:?}"))
+        let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
+        found.ok_or_else(|| format!("unknown workload {name:?}: use kafka, tokens, documents or timers"))
     }
 }
 
 /// Selects the workloads of a seed.
 #[must_use]
-pub fn draw(_seed: u64, _has_two_clusters: bool) -> Vec<Workload> {
-    Vec::new()
+pub fn draw(seed: u64, has_two_clusters: bool) -> Vec<Workload> {
+    let mut rng = Dice::new(seed, "workloads");
+    let drawn = Workload::ALL.into_iter().filter(|_| rng.per_mille(ENABLED_PER_MILLE));
+    // Plain topics and Kafka clients do not move to a cluster that takes over.
+    drawn.filter(|it| !has_two_clusters || *it != Workload::Kafka).collect()
 }
 
-/// Returns the native application that every node links for the workloads.
-#[must_use]
-pub fn application() -> NativeApplication {
-    NativeApplication::poison()
-}
-
-/// The running workloads.
+/// The workloads of one run.
 #[derive(Default)]
-pub struct Workloads {}
+pub struct Workloads {
+    running: Vec<(Workload, Arc<Mutex<Status>>)>,
+    is_abandoned: Mutex<bool>,
+}
 
 impl Workloads {
+    /// Starts a workload on the client machine that `environment` belongs to.
+    ///
+    /// # Errors
+    /// The target's addresses are invalid, which is a bug in the simulator.
+    pub fn start(
+        &mut self,
+        workload: Workload,
+        environment: &Environment,
+        target: Target,
+        rng: Dice,
+    ) -> Result<(), client::Error> {
+        let status = Arc::<Mutex<Status>>::default();
+        let context = Context::new(environment.clone(), target, rng, status.clone())?;
+        self.running.push((workload, status.clone()));
+        environment.spawn("workload", async move {
+            let result = workload.run(&context).await;
+            status.lock().result = Some(result);
+        });
+        Ok(())
+    }
+
     /// Reports the first violated invariant.
     ///
     /// # Errors
     /// The invariant and what was observed.
     pub fn check(&self) -> Result<(), Finding> {
-        Ok(())
+        self.checked()
+            .try_for_each(|(_, status)| status.lock().result.clone().unwrap_or(Ok(())))
     }
 
     /// Returns whether every workload has completed `count` operations.
     #[must_use]
-    pub fn have_completed(&self, _count: u64) -> bool {
-        true
+    pub fn have_completed(&self, count: u64) -> bool {
+        self.checked().all(|(_, status)| status.lock().completed >= count)
+    }
+
+    /// Returns the features that the workloads need.
+    pub fn features(&self) -> impl Iterator<Item = Feature> {
+        self.checked().map(|(workload, _)| workload.feature())
+    }
+
+    /// Asks every workload to stop after it has completed `count` more operations.
+    pub fn stop_after(&self, count: u64) {
+        for (_, status) in &self.running {
+            let mut status = status.lock();
+            status.stop_at = Some(status.completed + count);
+        }
+    }
+
+    /// Returns whether every workload has stopped and made its final checks.
+    #[must_use]
+    pub fn have_stopped(&self) -> bool {
+        self.checked().all(|(_, status)| status.lock().result.is_some())
     }
 
     /// Stops the workloads without further checks, before a recovery that may lose acknowledged writes.
-    pub fn abandon(&self) {}
+    pub fn abandon(&self) {
+        *self.is_abandoned.lock() = true;
+        self.stop_after(0);
+    }
+
+    /// Describes the workloads that are still running, for a liveness failure.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let running = self.checked().filter(|(_, status)| status.lock().result.is_none());
+        let lines = running.map(|(workload, status)| format!("{workload} {}", status.lock()));
+        lines.collect::<Vec<_>>().join("; ")
+    }
+
+    fn checked(&self) -> impl Iterator<Item = &(Workload, Arc<Mutex<Status>>)> {
+        self.running.iter().filter(|_| !*self.is_abandoned.lock())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_enable_varying_subsets() {
+        let subsets: Vec<Vec<Workload>> = (1..200).map(|seed| draw(seed, false)).collect();
+        assert!(subsets.iter().any(Vec::is_empty));
+        assert!(subsets.iter().any(|subset| subset.len() > 1));
+        for workload in Workload::ALL {
+            assert!(subsets.iter().any(|subset| subset.contains(&workload)), "{workload}");
+        }
+        assert!((1..200).all(|seed| !draw(seed, true).contains(&Workload::Kafka)));
+    }
 }

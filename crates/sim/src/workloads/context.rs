@@ -1,0 +1,163 @@
+//! What every workload uses: the cluster's addresses, randomness, retries and progress reporting.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::wire::MigrationRequest;
+use client::{Admin, Error, HttpRequest, HttpResponse, Options};
+use environment::Environment;
+use machine::Level;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::oracles::watch::Finding;
+use crate::world::Dice;
+
+/// Timeout of one request. It exceeds the two seconds for which a node tries to catch up before it responds.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest pause between two operations of one client. The cost of a workload is inversely proportional to it.
+const PAUSE_MS_MAX: u64 = 800;
+/// Poll interval while the cluster's level is too low for a workload.
+const LEVEL_POLL: Duration = Duration::from_secs(1);
+
+/// The cluster that workloads run against.
+#[derive(Clone)]
+pub struct Target {
+    /// HTTP addresses of the nodes.
+    pub addresses: Vec<String>,
+    /// HTTP addresses of the cluster that may take over. Empty if the script has one cluster.
+    pub successor: Vec<String>,
+    /// The HTTP address and data directory secret of each initial node.
+    pub owners: Vec<(String, String)>,
+}
+
+/// The state that a workload shares with the run.
+#[derive(Default)]
+pub(super) struct Status {
+    pub completed: u64,
+    /// The value of `completed` at which the workload stops issuing operations.
+    pub stop_at: Option<u64>,
+    /// Set when the workload's task ends.
+    pub result: Option<Result<(), Finding>>,
+    last_error: String,
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "completed {} operations", self.completed)?;
+        if let Some(stop_at) = self.stop_at {
+            write!(out, " of {stop_at}")?;
+        }
+        write!(out, ", last error: {}", self.last_error)
+    }
+}
+
+/// One workload's access to the cluster and the run. All of the workload's clients share it.
+pub(super) struct Context {
+    pub environment: Environment,
+    pub target: Target,
+    /// A client that retries and finds a working node by itself.
+    pub admin: Admin,
+    /// The same for the cluster that may take over.
+    pub successor: Option<Admin>,
+    rng: Mutex<Dice>,
+    status: Arc<Mutex<Status>>,
+}
+
+impl Context {
+    pub fn new(environment: Environment, target: Target, rng: Dice, status: Arc<Mutex<Status>>) -> Result<Self, Error> {
+        let admin = |addresses: &[String]| {
+            let options = Options::new(addresses).named("workload").deadline(TIMEOUT);
+            Admin::new(environment.clone(), options)
+        };
+        let successor = (!target.successor.is_empty()).then(|| admin(&target.successor));
+        Ok(Context {
+            admin: admin(&target.addresses)?,
+            successor: successor.transpose()?,
+            environment,
+            target,
+            rng: Mutex::new(rng),
+            status,
+        })
+    }
+
+    /// Returns a random number below `bound`.
+    pub fn below(&self, bound: u64) -> u64 {
+        self.rng.lock().below(bound)
+    }
+
+    /// Returns a random element, or the default value if there is none.
+    pub fn pick<T: Clone + Default>(&self, all: &[T]) -> T {
+        self.rng.lock().pick(all).cloned().unwrap_or_default()
+    }
+
+    pub async fn pause(&self) {
+        let pause = Duration::from_millis(1 + self.below(PAUSE_MS_MAX));
+        self.environment.sleep(pause).await;
+    }
+
+    /// Counts one operation as progress.
+    pub fn complete(&self) {
+        self.status.lock().completed += 1;
+    }
+
+    pub fn should_stop(&self) -> bool {
+        let status = self.status.lock();
+        status.stop_at.is_some_and(|stop_at| status.completed >= stop_at)
+    }
+
+    /// Records an error that faults can explain. It is reported only if the workload never recovers.
+    pub fn note(&self, error: impl fmt::Display) {
+        let error = format!("{error:#}");
+        tracing::debug!("workload: {error}");
+        self.status.lock().last_error = error;
+    }
+
+    /// Sends a request once, to a random node. Unlike [`Context::admin`], this keeps reaching nodes that lag or are partitioned.
+    pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
+        self.send_to(&self.pick(&self.target.addresses), request).await
+    }
+
+    pub async fn send_to(&self, address: &str, request: &HttpRequest) -> Result<HttpResponse, Error> {
+        self.admin.http().at(address)?.send_once(request).await
+    }
+
+    /// Repeats `attempt` until it succeeds.
+    pub async fn retry<T, E: fmt::Display, F: Future<Output = Result<T, E>>>(&self, attempt: impl Fn() -> F) -> T {
+        loop {
+            match attempt().await {
+                Ok(value) => return value,
+                Err(error) => self.note(error),
+            }
+            self.pause().await;
+        }
+    }
+
+    pub async fn wait_for_level(&self, level: Level) {
+        while self.retry(|| self.admin.level()).await.level < level.0 {
+            self.environment.sleep(LEVEL_POLL).await;
+        }
+    }
+
+    /// Makes the other cluster, if there is one, follow an application. A takeover is refused until it follows all of them.
+    pub async fn migrate(&self, application: &str) {
+        let Some(successor) = &self.successor else { return };
+        let request = MigrationRequest {
+            from: self.target.addresses.clone(),
+            application: application.to_owned(),
+            follow: true,
+            ..MigrationRequest::default()
+        };
+        self.retry(|| successor.plan_migration(&request)).await;
+    }
+}
+
+pub(super) fn put_json(path: impl Into<String>, body: &Value) -> HttpRequest {
+    HttpRequest::put(path, body.to_string()).header("content-type", "application/json")
+}
+
+/// Fails with the named invariant unless `holds` is true.
+pub(super) fn ensure(holds: bool, invariant: &'static str, observed: impl FnOnce() -> String) -> Result<(), Finding> {
+    if holds { Ok(()) } else { Err((invariant, observed())) }
+}

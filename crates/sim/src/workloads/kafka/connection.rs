@@ -1,0 +1,104 @@
+//! A Kafka client's connection to one broker. After an error, the caller drops it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use environment::{Environment, Stream, timeout};
+use kafka::Call;
+use kafka::messages::{Endpoint, FindCoordinator, Metadata};
+use machine::kafka::Code;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::TOPIC;
+use crate::fleet::KAFKA_PORT;
+use crate::workloads::context::{Context, TIMEOUT};
+
+pub(super) struct Connection {
+    environment: Environment,
+    stream: Box<dyn Stream>,
+    /// Correlation ids of the last request and the last response.
+    sent: i32,
+    received: i32,
+}
+
+impl Connection {
+    /// Connects to a random broker.
+    pub async fn to_any(context: &Context) -> anyhow::Result<Connection> {
+        let mut address: SocketAddr = context.pick(&context.target.addresses).parse()?;
+        address.set_port(KAFKA_PORT);
+        Connection::open(context, &address.to_string()).await
+    }
+
+    /// Connects to the broker that leads the topic's partitions.
+    pub async fn to_leader(context: &Context) -> anyhow::Result<Connection> {
+        let request = Metadata {
+            topics: Some(vec![TOPIC.to_owned()]),
+            may_create: false,
+            ..Metadata::default()
+        };
+        let metadata = Connection::to_any(context).await?.call(&request).await?;
+        let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
+        let leader = partition.context("Metadata lists no partition")?.leader;
+        let broker = metadata.brokers.iter().find(|broker| broker.endpoint.node == leader);
+        Connection::to(context, &broker.context("Metadata lists no leader")?.endpoint).await
+    }
+
+    pub async fn to_coordinator(context: &Context, group: &str) -> anyhow::Result<Connection> {
+        let request = FindCoordinator {
+            key: group.to_owned(),
+            is_of_transaction: false,
+        };
+        let found = Connection::to_any(context).await?.call(&request).await?;
+        accept("FindCoordinator", found.code)?;
+        Connection::to(context, &found.endpoint).await
+    }
+
+    async fn to(context: &Context, endpoint: &Endpoint) -> anyhow::Result<Connection> {
+        Connection::open(context, &format!("{}:{}", endpoint.host, endpoint.port)).await
+    }
+
+    async fn open(context: &Context, address: &str) -> anyhow::Result<Connection> {
+        let environment = &context.environment;
+        let connected = timeout(environment, TIMEOUT, environment.network.connect(address)).await;
+        let connected = connected.map_err(|_| anyhow!("connecting to {address} timed out"))?;
+        Ok(Connection {
+            environment: environment.clone(),
+            stream: connected.with_context(|| format!("cannot connect to {address}"))?,
+            sent: 0,
+            received: 0,
+        })
+    }
+
+    pub async fn call<C: Call>(&mut self, request: &C) -> anyhow::Result<C::Response> {
+        self.send(request).await?;
+        self.receive::<C>(TIMEOUT).await
+    }
+
+    pub async fn send<C: Call>(&mut self, request: &C) -> anyhow::Result<()> {
+        self.sent += 1;
+        self.stream.write_all(&kafka::frame(self.sent, request)).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    /// Reads the response to the oldest outstanding request.
+    pub async fn receive<C: Call>(&mut self, limit: Duration) -> anyhow::Result<C::Response> {
+        let read = async {
+            let mut frame = vec![0; self.stream.read_u32().await? as usize];
+            self.stream.read_exact(&mut frame).await.map(|_| frame)
+        };
+        let frame = timeout(&self.environment, limit, read).await;
+        let frame = frame.map_err(|_| anyhow!("{} timed out", C::API.name))?;
+        let (correlation, response) = kafka::response::<C>(frame.context(C::API.name)?.into())?;
+        self.received += 1;
+        // The simulated network never corrupts or reorders a stream, and the run reports a panic as a violation.
+        assert_eq!(correlation, self.received, "Kafka responses are out of order");
+        Ok(response)
+    }
+}
+
+/// Converts a response's error code into an error.
+pub(super) fn accept(api: &str, code: Code) -> anyhow::Result<()> {
+    ensure!(code == Code::NONE, "{api} failed with error {}", code.0);
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Idempotent producers write to a topic and a consumer group reads it, over the Kafka protocol.
+
+mod connection;
+mod consumer;
+mod model;
+mod producer;
+
+use futures::future::{try_join, try_join_all};
+use kafka::messages::{CreateTopics, NewTopic};
+use machine::kafka::Code;
+use parking_lot::Mutex;
+
+use self::connection::{Connection, accept};
+use self::consumer::Consumer;
+use self::model::Model;
+use self::producer::Producer;
+use super::context::Context;
+use crate::oracles::watch::Finding;
+
+const TOPIC: &str = "orders";
+const PARTITIONS: u8 = 3;
+const PRODUCERS: u32 = 2;
+const CONSUMERS: u32 = 2;
+
+pub(super) async fn run(context: &Context) -> Result<(), Finding> {
+    context.retry(|| create_topic(context)).await;
+    let model = Mutex::new(Model::default());
+    let producers = async {
+        try_join_all((0..PRODUCERS).map(|number| Producer::run(context, &model, number))).await?;
+        model.lock().producers_stopped = true;
+        Ok(())
+    };
+    let consumers = try_join_all((0..CONSUMERS).map(|_| Consumer::new(context, &model).run()));
+    try_join(producers, consumers).await.map(drop)
+}
+
+/// Why a client abandons its current request.
+enum Failure {
+    /// Faults can explain it. The client reconnects and retries.
+    Transient(anyhow::Error),
+    Violation(Finding),
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Failure {
+        Failure::Transient(error)
+    }
+}
+
+impl From<Finding> for Failure {
+    fn from(finding: Finding) -> Failure {
+        Failure::Violation(finding)
+    }
+}
+
+/// Records a transient failure, and passes a violation on.
+fn tolerate(context: &Context, result: Result<(), Failure>) -> Result<(), Finding> {
+    match result {
+        Ok(()) => {}
+        Err(Failure::Transient(error)) => context.note(error),
+        Err(Failure::Violation(finding)) => return Err(finding),
+    }
+    Ok(())
+}
+
+async fn create_topic(context: &Context) -> anyhow::Result<()> {
+    // With these settings, clock faults can neither reject nor expire a record.
+    let configs = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", "-1")];
+    let topic = NewTopic {
+        name: TOPIC.to_owned(),
+        partitions: PARTITIONS.into(),
+        configs: configs.map(|(name, value)| (name.into(), Some(value.into()))).to_vec(),
+        ..NewTopic::default()
+    };
+    let request = CreateTopics {
+        topics: vec![topic],
+        ..CreateTopics::default()
+    };
+    let response = Connection::to_any(context).await?.call(&request).await?;
+    match response.topics.first().map(|(_, outcome)| outcome.code) {
+        Some(Code::TOPIC_ALREADY_EXISTS) => Ok(()),
+        Some(code) => accept("CreateTopics", code),
+        None => anyhow::bail!("CreateTopics returned no topic"),
+    }
+}

@@ -1,0 +1,251 @@
+//! An administrator creates and revokes tokens, and grants and withdraws a role. Each change is probed at random nodes as soon as
+//! it is acknowledged, when lagging nodes have not applied it yet.
+//!
+//! The workload makes the cluster require credentials, after it has granted `anonymous` the roles that the other clients need. It
+//! cannot do so if the script has two clusters, because a takeover then needs an administrator's token. Such runs check only that
+//! valid tokens are accepted.
+
+use client::wire::{Code, TokenMade};
+use client::{Error, HttpRequest, HttpResponse};
+use credentials::TokenText;
+use serde_json::json;
+
+use super::context::{Context, ensure, put_json};
+use crate::oracles::watch::Finding;
+
+const ADMINISTRATOR: &str = "administrator";
+/// The role that permits a probe.
+const ROLE: &str = "prober";
+/// The row that probes read and write. The `bench` application takes keys of 16 bytes.
+const PROBE_KEY: &str = "token-probe-0000";
+/// Probes after each change.
+const PROBES: usize = 2;
+
+const VALID_TOKENS: &str = "valid tokens are accepted";
+const REVOKED_TOKENS: &str = "revoked tokens are rejected";
+const ROLES: &str = "role changes take effect everywhere";
+
+pub(super) async fn run(context: &Context) -> Result<(), Finding> {
+    let administrator = Administrator::bootstrap(context).await?;
+    // Tokens that no longer change. Probing them later covers restarts, snapshots and takeovers.
+    let mut settled: Vec<Token> = Vec::new();
+    while !context.should_stop() {
+        settled.push(administrator.exercise_token().await?);
+        administrator.probe(&context.pick(&settled)).await?;
+    }
+    Ok(())
+}
+
+/// What a token's holder may do, according to the changes that were acknowledged.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Access {
+    Granted,
+    #[default]
+    Denied,
+    Revoked,
+}
+
+impl Access {
+    /// Checks the result of a probe: `None` if it was served, otherwise the code that rejected it.
+    fn violated_by(self, rejection: Option<Code>, is_enforced: bool) -> Option<&'static str> {
+        match (self, rejection) {
+            (Access::Granted | Access::Denied, Some(Code::Unauthenticated)) => Some(VALID_TOKENS),
+            (Access::Granted, Some(_)) => Some(ROLES),
+            (Access::Denied, None) => is_enforced.then_some(ROLES),
+            (Access::Revoked, None) => is_enforced.then_some(REVOKED_TOKENS),
+            (Access::Granted, None) | (Access::Denied | Access::Revoked, Some(_)) => None,
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+struct Token {
+    id: String,
+    secret: String,
+    principal: String,
+    access: Access,
+}
+
+struct Administrator<'c> {
+    context: &'c Context,
+    secret: String,
+    /// Whether the cluster requires credentials.
+    is_enforced: bool,
+}
+
+impl<'c> Administrator<'c> {
+    async fn bootstrap(context: &'c Context) -> Result<Self, Finding> {
+        // The role is granted separately: a lost response must not hold the only administrator's token.
+        let create = create_token(ADMINISTRATOR, &[]);
+        let made = context.retry(|| async { as_owner(context, &create).await?.json::<TokenMade>() });
+        let administrator = Administrator {
+            context,
+            secret: made.await.token,
+            is_enforced: context.successor.is_none(),
+        };
+        let grant = HttpRequest::put(holder_path("admin", ADMINISTRATOR), "");
+        let grants = json!({"grants": ["send bench put", "read bench values"]});
+        let define = with_token(&put_json(format!("/v1/roles/{ROLE}"), &grants), &administrator.secret);
+        // The owner loses its rights once the grant is applied, so only the token can confirm it.
+        let confirmed = context.retry(|| async {
+            as_owner(context, &grant).await.ok();
+            context.send(&define).await
+        });
+        confirmed.await;
+        if administrator.is_enforced {
+            for role in ["author", "operator"] {
+                let grant = HttpRequest::put(holder_path(role, machine::ANONYMOUS), "");
+                administrator.change(&grant).await?;
+            }
+            let require = put_json("/v1/access", &json!({"required": true}));
+            administrator.change(&require).await?;
+        }
+        Ok(administrator)
+    }
+
+    /// Creates a token, grants or withdraws its role, and usually revokes it. A principal's role changes only once, so a request
+    /// that timed out and is applied late cannot undo a later one.
+    async fn exercise_token(&self) -> Result<Token, Finding> {
+        let has_role = self.context.below(2) == 0;
+        let mut token = self.create(has_role).await?;
+        self.probe(&token).await?;
+        let path = holder_path(ROLE, &token.principal);
+        let (request, access) = if has_role {
+            (HttpRequest::delete(path), Access::Denied)
+        } else {
+            (HttpRequest::put(path, ""), Access::Granted)
+        };
+        self.change(&request).await?;
+        token.access = access;
+        self.probe(&token).await?;
+        if self.context.below(4) > 0 {
+            let revoke = HttpRequest::delete(format!("/v1/tokens/{}", token.id));
+            self.change(&revoke).await?;
+            token.access = Access::Revoked;
+            self.probe(&token).await?;
+        }
+        Ok(token)
+    }
+
+    async fn create(&self, has_role: bool) -> Result<Token, Finding> {
+        let roles: &[&str] = if has_role { &[ROLE] } else { &[] };
+        loop {
+            // Each attempt has its own principal, because a late one would grant the role again.
+            let principal = format!("user-{:x}", self.context.below(u64::MAX));
+            let response = self.attempt(&create_token(&principal, roles)).await?;
+            if let Ok(made) = response.and_then(|response| response.json::<TokenMade>()) {
+                return Ok(Token {
+                    id: made.id,
+                    secret: made.token,
+                    principal,
+                    access: if has_role { Access::Granted } else { Access::Denied },
+                });
+            }
+        }
+    }
+
+    /// Repeats a change until it is known to have been applied.
+    async fn change(&self, request: &HttpRequest) -> Result<(), Finding> {
+        loop {
+            match self.attempt(request).await? {
+                Ok(_) => return Ok(()),
+                // An earlier attempt has removed the token or the role.
+                Err(error) if request.method == "DELETE" && error.code() == Code::ChangeRefused => return Ok(()),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Sends a request with the administrator's token, which must be accepted.
+    async fn attempt(&self, request: &HttpRequest) -> Result<Result<HttpResponse, Error>, Finding> {
+        self.context.pause().await;
+        let response = self.context.send(&with_token(request, &self.secret)).await;
+        if let Err(error) = &response {
+            ensure(rejection(error).is_none(), VALID_TOKENS, || {
+                format!("the administrator's {} {}: {error}", request.method, request.path)
+            })?;
+            self.context.note(error);
+        }
+        Ok(response)
+    }
+
+    /// Returns the nodes of the cluster that issued a token. A cluster that has handed over rejects its successor's tokens.
+    fn issuer(&self, token: &Token) -> &[String] {
+        let cluster = |secret: &str| TokenText::read(secret).map(|text| text.cluster);
+        if cluster(&token.secret) == cluster(&self.secret) {
+            &self.context.target.addresses
+        } else {
+            &self.context.target.successor
+        }
+    }
+
+    /// Sends commands and linearizable reads with a token, and checks how each is answered.
+    async fn probe(&self, token: &Token) -> Result<(), Finding> {
+        for _ in 0..PROBES {
+            let request = match self.context.below(2) {
+                0 => HttpRequest::post("/v1/apps/bench/commands/put", format!("{PROBE_KEY}0")),
+                _ => HttpRequest::get(format!("/v1/apps/bench/tables/values/rows/{PROBE_KEY}")),
+            };
+            let request = request.header("content-type", "application/octet-stream");
+            let node = self.context.pick(self.issuer(token));
+            let rejected = match self.context.send_to(&node, &with_token(&request, &token.secret)).await {
+                Ok(_) => None,
+                Err(error) if error.code() == Code::RowNotFound => None,
+                Err(error) if rejection(&error).is_some() => rejection(&error),
+                Err(error) => {
+                    self.context.note(error);
+                    continue;
+                }
+            };
+            if let Some(invariant) = token.access.violated_by(rejected, self.is_enforced) {
+                let (id, access, result) = (&token.id, token.access, rejected.map_or("success", Code::name));
+                let observed = format!(
+                    "token {id} is {access:?}; {node} answered {} with {result}",
+                    request.path
+                );
+                return Err((invariant, observed));
+            }
+            self.context.complete();
+        }
+        Ok(())
+    }
+}
+
+/// Returns the error's code if it rejects the caller's credentials or rights.
+fn rejection(error: &Error) -> Option<Code> {
+    Some(error.code()).filter(|code| matches!(code, Code::Unauthenticated | Code::PermissionDenied))
+}
+
+async fn as_owner(context: &Context, request: &HttpRequest) -> Result<HttpResponse, Error> {
+    let (address, secret) = context.pick(&context.target.owners);
+    let credentials = format!("Seachange-Owner {secret}");
+    let request = request.clone().header("authorization", credentials);
+    context.send_to(&address, &request).await
+}
+
+fn with_token(request: &HttpRequest, secret: &str) -> HttpRequest {
+    request.clone().header("authorization", format!("Bearer {secret}"))
+}
+
+fn create_token(principal: &str, roles: &[&str]) -> HttpRequest {
+    let body = json!({"principal": principal, "roles": roles}).to_string();
+    HttpRequest::post("/v1/tokens", body).header("content-type", "application/json")
+}
+
+fn holder_path(role: &str, principal: &str) -> String {
+    format!("/v1/roles/{role}/holders/{principal}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wrong_probe_results_are_reported() {
+        let results = [None, Some(Code::PermissionDenied), Some(Code::Unauthenticated)];
+        let check = |access: Access| results.map(|result| access.violated_by(result, true));
+        assert_eq!(check(Access::Granted), [None, Some(ROLES), Some(VALID_TOKENS)]);
+        assert_eq!(check(Access::Denied), [Some(ROLES), None, Some(VALID_TOKENS)]);
+        assert_eq!(check(Access::Revoked), [Some(REVOKED_TOKENS), None, None]);
+    }
+}
