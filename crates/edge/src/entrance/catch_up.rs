@@ -4,7 +4,7 @@
 use client::wire::Code;
 use credentials::TokenText;
 use environment::timeout;
-use machine::Wish;
+use machine::{Serving, Wish};
 
 use super::{Doorkeeper, Guest, known_token};
 use crate::codes::Refusal;
@@ -34,7 +34,18 @@ impl Doorkeeper {
     }
 
     async fn catch_up(&self) -> Result<(), Refusal> {
-        match timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await {
+        let caught_up = async {
+            let fresh = self.cluster.fresh().await;
+            // A cluster that takes over adopts the other one's tokens and roles just before it opens.
+            if matches!(
+                self.cluster.catalog().cluster.service.serving,
+                Serving::TakingOver { .. }
+            ) {
+                self.cluster.decided().await;
+            }
+            fresh
+        };
+        match timeout(&self.environment, CATCH_UP_TIME_MAX, caught_up).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Refusal::new(
                 Code::Unavailable,

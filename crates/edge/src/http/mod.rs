@@ -2,6 +2,7 @@
 //! details.
 
 mod access;
+mod access_cutover;
 mod apps;
 mod batch;
 mod blobs;
@@ -183,6 +184,9 @@ impl Api {
         // A node that has just started knows only later what the log has a place for.
         let propose = || async {
             let body = work.request.asked(body.clone(), &self.cluster.catalog());
+            if matches!(body.bare(), Body::ChangeAccess(_)) && !work.request.is_meant_here {
+                return access_cutover::propose(self, &work, &body).await;
+            }
             self.router.propose(&work, &body).await
         };
         let routed = self.router.route(&work, propose).await?;
