@@ -1,4 +1,4 @@
-//! What every workload uses: the cluster's addresses, randomness, retries and progress reporting.
+//! Shared services for workloads: the cluster's addresses, randomness, retries and progress reporting.
 
 use std::fmt;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl fmt::Display for Status {
 pub(super) struct Context {
     pub environment: Environment,
     pub target: Target,
-    /// A client that retries and finds a working node by itself.
+    /// A client that retries and finds a working node automatically.
     pub admin: Admin,
     /// The same for the cluster that may take over.
     pub successor: Option<Admin>,
@@ -87,7 +87,7 @@ impl Context {
         self.rng.lock().below(bound)
     }
 
-    /// Returns a random element, or the default value if there is none.
+    /// Returns a random element, or the default value for an empty slice.
     pub fn pick<T: Clone + Default>(&self, all: &[T]) -> T {
         self.rng.lock().pick(all).cloned().unwrap_or_default()
     }

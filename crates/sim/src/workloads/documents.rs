@@ -80,7 +80,7 @@ impl State {
     }
 }
 
-/// What the clients have learned about one document.
+/// The observed states of one document.
 #[derive(Default)]
 struct History {
     /// The highest version that is known to exist. A read that begins now must return at least this one.

@@ -80,7 +80,7 @@ async fn list(admin: &Admin, from: u64) -> Result<Vec<Alarm>, Error> {
     serde_json::from_slice(&reply.answer).map_err(|error| Error::Invalid(error.to_string()))
 }
 
-/// What the client knows about its alarms, by id.
+/// The observed states of the alarms, by id.
 #[derive(Default)]
 struct History {
     next: u64,

@@ -36,7 +36,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     Ok(())
 }
 
-/// What a token's holder may do, according to the changes that were acknowledged.
+/// The access that a token gives, according to the changes that were acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Access {
     Granted,

@@ -197,7 +197,7 @@ impl<'w> Consumer<'w> {
         let response = broker.call(&request).await?;
         accept("Fetch", response.code)?;
         let partitions: Vec<_> = response.topics.into_iter().flat_map(|(_, all)| all).collect();
-        // A lagging broker may return old records, but must catch up before it reports that there are none.
+        // A lagging broker may return old records, but must catch up before it returns an empty response.
         let is_empty = partitions.iter().all(|partition| partition.batches.is_empty());
         let mut fetched = Fetched::new();
         for partition in partitions {

@@ -34,7 +34,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     try_join(producers, consumers).await.map(drop)
 }
 
-/// Why a client abandons its current request.
+/// The reason for which a client abandons its current request.
 enum Failure {
     /// Faults can explain it. The client reconnects and retries.
     Transient(anyhow::Error),

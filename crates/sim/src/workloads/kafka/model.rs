@@ -1,4 +1,4 @@
-//! What the Kafka clients have observed, and the invariants that every new observation must satisfy.
+//! The observations of the Kafka clients, and the invariants that every new observation must satisfy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
