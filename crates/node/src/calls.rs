@@ -298,29 +298,47 @@ impl Answers {
         Ok(TimedReply { reply, times })
     }
 
-    /// Behind its registration a node says whether it is to stay without a vote.
+    /// Handles a join request: a registration, optionally followed by the flags `learner` and `named`.
     async fn let_join(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let mut reader = Reader::new(body);
         let register = RegisterNode::decode(&mut reader).map_err(|error| error.to_string())?;
-        let learner = reader.left() > 0 && bool::decode(&mut reader).map_err(|error| error.to_string())?;
+        let mut flag = || match reader.left() {
+            0 => Ok(false),
+            _ => bool::decode(&mut reader).map_err(|error| error.to_string()),
+        };
+        let (learner, named) = (flag()?, flag()?);
         reader.end().map_err(|error| error.to_string())?;
-        if learner && !self.cluster.catalog().has(Feature::Members) {
+        match self.admit(register, learner, named).await {
+            Ok(joined) => Ok(joined.to_bytes()),
+            // The caller interprets a failure as "`named` is not supported" and would repeat the request without it.
+            Err(why) if named => Ok(Proposed::Refused(why).to_bytes()),
+            Err(why) => Err(why),
+        }
+    }
+
+    /// Registers a node and logs its flags. They must be in the log before the node learns its id, or the leader could promote it.
+    async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, String> {
+        let has_notes = self.cluster.catalog().has(Feature::Members);
+        if learner && !has_notes {
             return Err("the cluster must be at level 2 for a member that stays without a vote (--learner)".to_owned());
         }
         let text = |error: SubmitError| error.to_string();
         let joined = self.leader.propose(&*self.cluster, Body::RegisterNode(register)).await;
         let joined = joined.map_err(text)?;
-        if let Proposed::Registered(node) = joined
-            && learner
-        {
-            let what = MemberNote::Learner { stays: true };
+        let Proposed::Registered(node) = joined else {
+            return Ok(joined);
+        };
+        let notes = [
+            learner.then_some(MemberNote::Learner { stays: true }),
+            (named && has_notes).then_some(MemberNote::Named),
+        ];
+        for what in notes.into_iter().flatten() {
             let noted = Body::NoteMember(NoteMember { node, what });
-            // Before the node hears its id, and can follow.
             if let Proposed::Refused(why) = self.leader.propose(&*self.cluster, noted).await.map_err(text)? {
                 return Err(why);
             }
         }
-        Ok(joined.to_bytes())
+        Ok(joined)
     }
 
     /// Says why this node had better not lead.
@@ -328,6 +346,9 @@ impl Answers {
         let status = self.cluster.status();
         if let Some(why) = status.refuses.or(status.parked) {
             return Err(why);
+        }
+        if let Some(from) = self.upkeep.condition().votes_from() {
+            return Err(format!("it does not vote until it has entry {from} again"));
         }
         // A leader that is parked, say, asks nothing more.
         let why = match asked {

@@ -2,7 +2,7 @@
 
 use environment::{Environment, Listener, Stream};
 use machine::codec::Codec;
-use machine::{ClusterId, Level, NodeId, RegisterNode};
+use machine::{ClusterId, Level, NodeId, RegisterNode, UNNAMED};
 use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
 use store::log;
 use tracing::{info, warn};
@@ -188,9 +188,6 @@ async fn ask(
     door: &Door,
     (address, nonce): (&str, u64),
 ) -> Result<(ClusterId, NodeId), String> {
-    let text = |error: std::io::Error| error.to_string();
-    let connected = peer::connect(environment, address, &door.hello()).await;
-    let (mut stream, welcome) = connected.map_err(text)?;
     let register = RegisterNode {
         nonce,
         name: config.name.clone(),
@@ -199,12 +196,30 @@ async fn ask(
         level_max: config.level_max,
         binary: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let mut body = register.to_bytes();
-    if config.learner {
-        true.encode(&mut body);
+    let send = async |flags: &[bool]| {
+        let connected = peer::connect(environment, address, &door.hello()).await;
+        let (mut stream, welcome) = connected.map_err(|error| error.to_string())?;
+        let mut body = register.to_bytes();
+        flags.iter().for_each(|flag| flag.encode(&mut body));
+        let answer = ask_on(environment, &mut stream, (Kind::Join, body)).await?;
+        Ok::<_, String>((welcome.cluster, answer))
+    };
+    // Only the default name is ambiguous: a node replaces a lost member of that name only if it was given the name explicitly.
+    let mut response = None;
+    if config.named && config.name == UNNAMED {
+        // Releases before 0.3.0 fail a request that has the second flag.
+        response = Some(send(&[config.learner, true]).await?).filter(|(_, answer)| answer.kind == Kind::Answer);
     }
-    match ask_on(environment, &mut stream, (Kind::Join, body)).await? {
-        Proposed::Registered(node) => Ok((welcome.cluster, node)),
+    let (cluster, answer) = match response {
+        Some(response) => response,
+        None if config.learner => send(&[true]).await?,
+        None => send(&[]).await?,
+    };
+    if answer.kind != Kind::Answer {
+        return Err(String::from_utf8_lossy(&answer.body).into_owned());
+    }
+    match Proposed::from_bytes(&answer.body).map_err(|error| error.to_string())? {
+        Proposed::Registered(node) => Ok((cluster, node)),
         Proposed::Refused(reason) => Err(reason),
         Proposed::Done(_) => Err("the cluster gave no node id".to_owned()),
     }
@@ -215,7 +230,7 @@ async fn ask_on(
     environment: &Environment,
     stream: &mut Box<dyn Stream>,
     (kind, body): (Kind, Vec<u8>),
-) -> Result<Proposed, String> {
+) -> Result<Frame, String> {
     let text = |error: std::io::Error| error.to_string();
     let call = async {
         let (id, body) = (1, body.into());
@@ -224,9 +239,5 @@ async fn ask_on(
     };
     let answer = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
     let answer = answer.map_err(|_| "no answer in time".to_owned())?.map_err(text)?;
-    let answer = answer.ok_or_else(|| "the connection was closed".to_owned())?;
-    match answer.kind {
-        Kind::Answer => Proposed::from_bytes(&answer.body).map_err(|error| error.to_string()),
-        _ => Err(String::from_utf8_lossy(&answer.body).into_owned()),
-    }
+    answer.ok_or_else(|| "the connection was closed".to_owned())
 }

@@ -70,7 +70,15 @@ fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
 /// Whoever came under the name of a member that is gone takes its place. One that died before it could is dropped for the next.
 fn replacement(look: &Look<'_>, gone: &BTreeSet<NodeId>, here: impl Fn(&NodeId) -> bool) -> Option<Due> {
     let catalog = look.catalog();
-    let lost = |new: &NodeId| catalog.namesake(*new).filter(|lost| gone.contains(lost));
+    let address = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| &node.peer_address);
+    // If the new node responds at the old node's address, the old node is not merely restarting: there is no reason to wait.
+    let is_displaced = |old: &NodeId, new: &NodeId| {
+        address(old) == address(new) && !crate::raft::is_alive(look.members, look.node, *old)
+    };
+    let lost = |new: &NodeId| {
+        let old = catalog.namesake(*new)?;
+        (gone.contains(&old) || is_displaced(&old, new)).then_some(old)
+    };
     let mut new = catalog.learners.iter().filter(|new| here(new));
     let replaced = new.find_map(|new| Some((*new, lost(new)?)));
     let members = catalog
@@ -120,10 +128,10 @@ mod tests {
     use crate::raft::MemberView;
 
     fn catalog() -> Catalog {
-        let node = |name: &str| Node {
+        let node = |id: u64, name: &str| Node {
             nonce: 1,
             name: name.into(),
-            peer_address: String::new(),
+            peer_address: format!("host-{id}:7071"),
             http_address: String::new(),
             level_max: Level(2),
             binary: String::new(),
@@ -132,7 +140,7 @@ mod tests {
         Catalog {
             cluster: ClusterCatalog {
                 level: Level(2),
-                nodes: names.map(|(id, name)| (NodeId(id), node(name))).into(),
+                nodes: names.map(|(id, name)| (NodeId(id), node(id, name))).into(),
                 ..ClusterCatalog::default()
             },
             voters: [1, 2, 3].map(NodeId).into(),
@@ -179,6 +187,34 @@ mod tests {
         assert_eq!(due(false, false, long), None, "the other has to catch up");
         let after = due(false, true, long);
         assert_eq!(after, Some([1, 2, 4].map(NodeId).into()));
+    }
+
+    #[test]
+    fn same_address_replaces_without_waiting() {
+        let mut catalog = catalog();
+        catalog.cluster.nodes.get_mut(&NodeId(4)).unwrap().peer_address = "host-3:7071".into();
+        let facts = Facts {
+            catalog: catalog.into(),
+            ..Facts::default()
+        };
+        for old_is_alive in [true, false] {
+            let members = [1, 2, 3, 4].map(|node| MemberView {
+                node: NodeId(node),
+                voter: node < 4,
+                matched: None,
+                alive: node != 3 || old_is_alive,
+            });
+            let look = Look {
+                facts: &facts,
+                members: &members,
+                near: &[NodeId(4)].into(),
+                levels: &BTreeMap::new(),
+                node: NodeId(1),
+                now: Moment::default(),
+                log_time: TimeMs(0),
+            };
+            assert_eq!(Members::default().next(&look).is_none(), old_is_alive);
+        }
     }
 
     #[test]

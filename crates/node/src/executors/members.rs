@@ -74,10 +74,12 @@ async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned):
             }
             Some(member) if member.voter => continue,
             Some(_) => {
-                // One that has the name of a voter that was down takes its place, if it stays down.
-                let may_replace = catalog.has(Feature::Members) && catalog.namesake(*node).is_some();
-                if planned || may_replace || catalog.member_notes(*node).learner || !near.contains(node) {
+                if planned || !near.contains(node) || !is_promotable(catalog, *node) {
                     continue;
+                }
+                // The node's notes follow its registration in the log, and a new leader may not have applied them yet.
+                if hands.cluster.fresh().await.is_err() || !is_promotable(&hands.published.catalog(), *node) {
+                    return;
                 }
                 let promoted = hands.group.promote(*node).await;
                 promoted.map(|()| "a node has caught up and votes")
@@ -90,6 +92,12 @@ async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned):
         // The membership has changed: look at it afresh before the next one.
         return;
     }
+}
+
+/// Returns whether a learner becomes an additional voter. One that has the name of a voter replaces that voter instead.
+fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
+    let replaces = catalog.has(Feature::Members) && catalog.namesake(node).is_some();
+    !replaces && !catalog.member_notes(node).learner
 }
 
 /// Has the group change to the planned members. A leader that has no vote then hands over first.
