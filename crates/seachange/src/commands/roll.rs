@@ -1,5 +1,6 @@
 //! `seachange roll`: restarts a cluster node by node, on a new binary or with new settings, while it serves.
 
+use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
@@ -97,19 +98,11 @@ struct Roll {
 
 impl Roll {
     async fn run(&self) -> anyhow::Result<()> {
-        self.well().await?;
+        let mut pending = self.pending().await?;
         self.show(Some(self.since_ms)).await;
-        'look: loop {
-            let status = self.well().await?;
-            let mut left = Vec::new();
-            for member in status.members {
-                match self.has_started_since(&member, self.since_ms).await {
-                    Some(true) => {}
-                    Some(false) => left.push(member),
-                    // It was well a moment ago: it is asked again.
-                    None => continue 'look,
-                }
-            }
+        loop {
+            let mut left = self.well().await?.members;
+            left.retain(|member| pending.contains(&member.node));
             // Whoever leads now: leadership moves away from a node that stops.
             left.sort_by_key(|member| (member.leader, member.node));
             let Some(member) = left.first() else {
@@ -117,6 +110,22 @@ impl Roll {
                 return self.say("every node was restarted, and all is well", json!({"done": true}));
             };
             self.restart(member, left.len() - 1).await?;
+            pending.remove(&member.node);
+        }
+    }
+
+    /// Returns the members to restart. They are chosen once: a node that later crashes and restarts has not run the restart command.
+    async fn pending(&self) -> anyhow::Result<BTreeSet<u64>> {
+        'retry: loop {
+            let mut pending = BTreeSet::new();
+            for member in self.well().await?.members {
+                match self.has_started_since(&member, self.since_ms).await {
+                    Some(true) if self.asked.since.is_some() => {}
+                    Some(_) => drop(pending.insert(member.node)),
+                    None => continue 'retry,
+                }
+            }
+            return Ok(pending);
         }
     }
 
@@ -199,6 +208,7 @@ impl Roll {
                 Ok(wrongs) => wrongs.join("; "),
                 Err(error) => format!("{error:#}"),
             };
+            looks = 0;
             anyhow::ensure!(self.environment.clock.now() < deadline, "not all is well: {wrongs}");
             self.environment.sleep(LOOK_AGAIN).await;
         }

@@ -17,9 +17,14 @@ async fn it_asks_for_one_node_after_the_other_and_the_leader_last() {
         // Everybody sees how far it is.
         let status: Value = serde_json::from_str(&line.ok(&["status", "--json"])).unwrap();
         let done = status["roll"]["done"].as_array().unwrap().len();
-        assert_eq!(done, order.len(), "{status}");
+        assert_eq!(done, [0, 1, 3][order.len()], "{status}");
         let name = said["name"].as_str().unwrap().to_owned();
         let number = cluster.nodes().iter().position(|node| node.name() == name).unwrap();
+        // A node that crashes and restarts has not run the restart command, so it is still asked for.
+        if order.len() == 1 {
+            cluster.kill(leader).unwrap();
+            cluster.restart(leader).await.unwrap();
+        }
         assert!(cluster.stop_node(number).await.unwrap().success());
         cluster.restart(number).await.unwrap();
         order.push(number);
