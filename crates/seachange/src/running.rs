@@ -164,6 +164,17 @@ impl Running {
             None => cluster.propose(body).await,
         };
         match decided.map_err(|error| error.to_string())? {
+            // The leader's reason recommends a flag that `serve` does not have.
+            Decision::Refused {
+                code: "members_degrade",
+                ..
+            } => {
+                return Err(format!(
+                    "leaving would reduce the cluster's fault tolerance; to remove the node anyway, run `seachange members remove {} \
+                     --allow-degraded`",
+                    status.node
+                ));
+            }
             Decision::Refused { reason, .. } => return Err(reason),
             _ => info!("leaving the cluster for good"),
         }
