@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use environment::channel::{mpsc, oneshot};
+use environment::channel::{Mutex, mpsc, oneshot};
 use environment::timeout;
+use host::Registry;
 use machine::codec::Codec;
 use machine::{
     BatchPage, Body, CalledRequest, Carried, Catalog, ChangePage, ClusterId, Commands, Consistency, Consumers, CopyId,
-    CopyListing, Decision, Disks, Entry, EventPage, Feature, Index, Level, MemberStatus, NodeId, Offset, Outlook,
-    Overview, PackedRequests, Passing, Pending, PlanMembers, RaiseWithout, Read, ReadAnswer, ReadError, Reads,
-    RegisterNode, Reply, Request, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
-    SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, Term, TimeMs, TimedReply, UNNAMED, WantedChanges, kafka,
-    limits as log_limits, refused,
+    CopyListing, Decision, Disks, Entry, EventPage, Feature, Index, Level, MemberNote, MemberStatus, NodeId,
+    NoteMember, Offset, Outlook, Overview, PackedRequests, Passing, Pending, PlanMembers, RaiseWithout, Read,
+    ReadAnswer, ReadError, Reads, RegisterNode, Reply, Request, Role, Scanned, SkipEntry, SnapshotListing, Status,
+    StreamStatus, Streams, SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, Term, TimeMs, TimedReply, UNNAMED,
+    WantedChanges, kafka, limits as log_limits, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -35,8 +36,8 @@ use crate::raft::{Group, MemberView, is_alive};
 use crate::reads::{Freshness, Readers};
 use crate::room::{Purpose, Room};
 use crate::snapshots::{self, Piece, Trouble};
-use crate::troubles;
 use crate::upkeep::Upkeep;
+use crate::{drain, readiness, troubles};
 
 /// How long whoever verifies waits for the last voter to say what it holds.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(3);
@@ -81,6 +82,10 @@ pub struct Handle {
     pub followers: Followers,
     /// Whether it is fit to lead.
     pub fitness: Fitness,
+    /// The application versions that this node can run.
+    pub registry: Registry,
+    /// Held from the quorum check of a drain until it is applied, so that each drain counts the ones before it.
+    pub draining: Mutex<()>,
 }
 
 impl Handle {
@@ -150,6 +155,22 @@ impl Handle {
     async fn submit_here(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
         let reign = self.require_serving()?;
         answered(self.take_together(requests, reign)).await
+    }
+
+    async fn propose_drain(&self, node: NodeId, body: Body) -> Result<Decision, SubmitError> {
+        let _guard = self.draining.lock().await;
+        self.require_leading()?;
+        // A new leader may not have applied an earlier drain yet.
+        self.fresh()
+            .await
+            .map_err(|_| SubmitError::NotLeader { leader: None })?;
+        let catalog = self.published.catalog();
+        if catalog.has(Feature::Members)
+            && let Some(reason) = drain::refusal(&self.leader, &catalog, node).await
+        {
+            return Ok(refused("members_degrade", reason));
+        }
+        self.propose_here(body).await
     }
 
     async fn propose_here(&self, body: Body) -> Result<Decision, SubmitError> {
@@ -450,7 +471,13 @@ impl Commands for Handle {
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
-        Box::pin(self.propose_here(body))
+        match *body.bare() {
+            Body::NoteMember(NoteMember {
+                node,
+                what: MemberNote::Drained { is: true },
+            }) => Box::pin(self.propose_drain(node, body)),
+            _ => Box::pin(self.propose_here(body)),
+        }
     }
 }
 
@@ -586,6 +613,8 @@ impl Overview for Handle {
                 caught_up_in_ms: lacks.and_then(|(_, time)| u64::try_from(time?.as_millis()).ok()),
             }
         });
+        let mut troubles = troubles::of(&facts, &self.published.twins());
+        troubles.extend(self.published.service_fault(&facts.catalog));
         Status {
             node: self.node,
             cluster: self.cluster,
@@ -600,11 +629,15 @@ impl Overview for Handle {
             clock_off_ms: self.measures.clock_off_ms.get(),
             level: facts.catalog.cluster.level,
             members: members.collect(),
-            troubles: troubles::of(&facts, &self.published.twins()),
+            troubles,
             parked: facts.parked,
             log_ahead_ms: self.measures.log_ahead_ms.get(),
             elections: self.measures.raft.elections.lately(self.measures.clock.now()),
         }
+    }
+
+    fn readiness(&self) -> Pending<'_, Result<(), String>> {
+        Box::pin(readiness::check(self))
     }
 
     fn catalog(&self) -> Arc<Catalog> {

@@ -13,6 +13,7 @@ mod copies;
 #[doc(hidden)]
 pub mod decoders;
 mod distances;
+mod drain;
 mod driver;
 mod duties;
 mod executors;
@@ -28,6 +29,7 @@ mod progress;
 mod published;
 mod quarantine;
 mod raft;
+mod readiness;
 mod reads;
 mod recovery;
 mod repair;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Rehearsed, StateDigest, TimeMs};
+use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Rehearsed, Service, StateDigest, TimeMs};
 use parking_lot::{Mutex, RwLock};
 
 use crate::progress::Progress;
@@ -56,6 +56,10 @@ pub struct Published {
     unfit: Mutex<BTreeMap<ChangeId, String>>,
     /// Members as which two processes run, and where those are.
     twins: Mutex<Twins>,
+    /// The reason that no cluster serves, with the state of this cluster for which that was established.
+    service_fault: Mutex<Option<(Service, String)>>,
+    /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster serves.
+    pub started: Progress,
     /// Moves with the applied index.
     pub applied: Progress,
     /// The applied index as of which this node has made all code ready that it needs, or found that it cannot.
@@ -121,6 +125,18 @@ impl Published {
     /// Members as which more than one process runs.
     pub fn twins(&self) -> Twins {
         self.twins.lock().clone()
+    }
+
+    /// Records why no cluster serves while this cluster is in the state of `catalog`.
+    pub fn set_service_fault(&self, catalog: &Catalog, fault: Option<String>) {
+        *self.service_fault.lock() = fault.map(|reason| (catalog.cluster.service.clone(), reason));
+    }
+
+    /// Returns why no cluster serves, unless the state in `catalog` has changed since that was established.
+    pub fn service_fault(&self, catalog: &Catalog) -> Option<String> {
+        let fault = self.service_fault.lock();
+        let (service, reason) = fault.as_ref()?;
+        (*service == catalog.cluster.service).then(|| reason.clone())
     }
 
     /// Log time.

@@ -389,6 +389,8 @@ fn start_handle(
         log: applying.log.clone(),
         followers: applying.followers.clone(),
         fitness: applying.fitness.clone(),
+        registry: config.registry.clone(),
+        draining: Default::default(),
     })
 }
 

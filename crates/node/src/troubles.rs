@@ -34,7 +34,8 @@ fn held_up((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String
     ))
 }
 
-fn in_doubt(catalog: &Catalog) -> Option<String> {
+/// Describes why the cluster is closed while it does not know whether another cluster has taken over.
+pub fn in_doubt(catalog: &Catalog) -> Option<String> {
     let Serving::Doubtful { unheard, own, .. } = &catalog.cluster.service.serving else {
         return None;
     };

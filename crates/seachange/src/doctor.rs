@@ -28,6 +28,8 @@ pub struct Checked {
     pub leads: bool,
     /// Why it does not apply, if it is parked.
     pub parked: Option<String>,
+    /// The reason that its readiness check fails.
+    pub not_ready: Option<String>,
     /// Its fdatasyncs of the log.
     pub fsync: Option<Times>,
     /// Its entries, applied.
@@ -94,6 +96,7 @@ impl Times {
 struct Answer {
     status: Option<Status>,
     scrape: Option<Scrape>,
+    not_ready: Option<String>,
 }
 
 /// Looks at every member of `status`'s cluster, twice with `between` in between.
@@ -124,13 +127,17 @@ async fn round(environment: &Environment, of: &Status) -> Vec<Answer> {
         let status = connection::status_of(address, environment).await;
         // Another node may have its address by now.
         let status = status.filter(|status| connection::is_of(status, member, &of.cluster));
-        let scrape = match &status {
-            Some(_) => connection::metrics_of(address, environment).await,
-            None => None,
+        let (scrape, health) = match &status {
+            Some(_) => futures::join!(
+                connection::metrics_of(address, environment),
+                connection::health_of(address, environment)
+            ),
+            None => (None, None),
         };
         Answer {
             status,
             scrape: scrape.map(|text| Scrape::read(&text)),
+            not_ready: health.and_then(|health| health.reason),
         }
     });
     futures::future::join_all(asked).await
@@ -153,6 +160,7 @@ fn of_itself(member: &Member, before: &Answer, after: &Answer, between: Duration
         answers: after.status.is_some(),
         leads: after.status.as_ref().is_some_and(|status| status.role == Role::Leader),
         parked: after.status.as_ref().and_then(|status| status.parked.clone()),
+        not_ready: after.not_ready.clone(),
         fsync: times("seachange_log_fsync_seconds"),
         apply: times("seachange_apply_entry_seconds"),
         apply_lag_entries: value("seachange_apply_lag_entries"),

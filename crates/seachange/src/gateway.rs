@@ -235,6 +235,9 @@ impl Overview for Gateway {
             elections: 0,
         }
     }
+    fn readiness(&self) -> Pending<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     fn catalog(&self) -> Arc<Catalog> {
         self.known.read().catalog.clone()
     }

@@ -35,7 +35,7 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Starts `count` nodes of the binary at `program`, each in a directory of its own, and waits until all vote.
+    /// Starts `count` nodes of the binary at `program`, each in a directory of its own, and waits until all vote and are ready.
     ///
     /// # Errors
     /// A node did not start, or did not join in time; the error holds the end of its log.
@@ -107,7 +107,7 @@ impl LocalCluster {
                     .map_or(0, |status| status.members.iter().filter(|m| m.voter).count());
                 voters == self.nodes.len() && status.as_ref().is_some_and(|status| status.leader.is_some())
             };
-            if statuses.iter().all(complete) {
+            if statuses.iter().all(complete) && self.are_ready().await {
                 return Ok(());
             }
             if self.environment.clock.now() > deadline {
@@ -120,6 +120,13 @@ impl LocalCluster {
             }
             self.environment.sleep(POLL).await;
         }
+    }
+
+    async fn are_ready(&self) -> bool {
+        let nodes = self.nodes.iter();
+        let checks = nodes.map(|node| connection::health_of(node.http(), &self.environment));
+        let health = futures::future::join_all(checks).await;
+        health.into_iter().all(|health| health.is_some_and(|health| health.ok))
     }
 
     /// The ends of all nodes' logs, for an error.

@@ -99,7 +99,8 @@ pub(super) async fn look_ahead(State(api): State<Arc<Api>>, request: Request) ->
 
 /// Have a member lead, or say that it is about to be stopped
 ///
-/// Exactly one of the two. Whether it leads then shows in `GET /v1/members`.
+/// Exactly one of the two. Whether it leads then shows in `GET /v1/members`. A drain is refused if the remaining healthy voters
+/// that are not drained would not be a majority.
 #[utoipa::path(
     post, path = "/v1/members/{member}", tag = "cluster", operation_id = "note_member",
     params(("member" = String, Path, description = "Its name or id.", example = "b")),

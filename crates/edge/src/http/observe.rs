@@ -33,8 +33,10 @@ problems!(NoProblems: ANY);
     responses((status = 200, description = "The page.", body = String, content_type = "text/plain"), NoProblems),
 )]
 pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
-    let follows = status::confirmed(&api).await.is_ok();
-    let page = api.router.observer.page(follows);
+    let confirmed = status::confirmed(&api).await;
+    let follows = confirmed.is_ok();
+    let ready = status::not_ready(&api, confirmed).await.is_none();
+    let page = api.router.observer.page(follows, ready);
     ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
 }
 

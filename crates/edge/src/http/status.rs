@@ -103,7 +103,7 @@ pub(super) fn show_linked((application, version): &(String, Version)) -> wire::L
 }
 
 /// Why the node cannot serve, if so; `confirmed` as [`confirmed`] gave it.
-fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
+pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
     let status = api.cluster.status();
     if api.leaving.is_said() || api.stopping.is_said() {
         return Some("the node stops".to_owned());
@@ -123,7 +123,12 @@ fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
     };
     // One that was rebuilt hears only little by little how much it lacks.
     let lag = status.committed.max(confirmed).0.saturating_sub(status.applied.0);
-    (lag > READY_LAG_MAX).then(|| format!("the node is {lag} entries behind what is committed, and catches up"))
+    if lag > READY_LAG_MAX {
+        return Some(format!(
+            "the node is {lag} entries behind what is committed, and catches up"
+        ));
+    }
+    api.cluster.readiness().await.err()
 }
 
 /// What the leader has committed, where a majority follows it and this node reaches it. A node that is cut off from the
@@ -176,7 +181,8 @@ pub(super) async fn alive() -> (HealthHeaders, Json<Health>) {
 /// Whether the node can serve
 ///
 /// For whoever spreads requests (a load balancer, a Kubernetes `readinessProbe`): 503 with the reason when the node is
-/// parked, knows no leader or does not reach it and a majority, lags behind, or stops.
+/// starting, stopping, drained, parked, behind or diverged, does not vote yet, cannot run an active application version,
+/// does not reach a leader and a majority, or when neither its cluster nor a successor serves.
 #[utoipa::path(
     get, path = "/readyz", tag = "health", operation_id = "ready",
     responses(
@@ -189,7 +195,7 @@ pub(super) async fn alive() -> (HealthHeaders, Json<Health>) {
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> (StatusCode, HealthHeaders, Json<Health>) {
     let confirmed = confirmed(&api).await;
     let leader = confirmed.is_ok();
-    match not_ready(&api, confirmed) {
+    match not_ready(&api, confirmed).await {
         None => (StatusCode::OK, NOT_KEPT, Json(HEALTHY)),
         Some(reason) => {
             let health = Health {

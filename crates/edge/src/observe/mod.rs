@@ -127,13 +127,15 @@ impl Observer {
     }
 
     /// Everything that is counted, as text; `follows` is whether this node reaches a leader that a majority follows.
-    pub fn page(&self, follows: bool) -> String {
+    pub fn page(&self, follows: bool, ready: bool) -> String {
         let mut page = Page::default();
         page.gauge(
             "seachange_leader_confirmed",
             "1 where a leader confirmed for this page that this node reaches it and a majority of the voters.",
         )
         .is(follows);
+        page.gauge("seachange_ready", "1 if the node passes its readiness check.")
+            .is(ready);
         self.measures.page(&mut page);
         if let Some(more) = &self.options.page {
             more(&mut page);

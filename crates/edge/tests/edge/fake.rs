@@ -36,6 +36,8 @@ pub struct State {
     pub applied: Index,
     pub committed: Index,
     pub parked: Option<String>,
+    /// The result of [`Overview::readiness`].
+    pub readiness: Result<(), String>,
     /// See [`Status::log_ahead_ms`].
     pub log_ahead_ms: u64,
     /// Nobody confirms reads.
@@ -157,6 +159,7 @@ impl Fake {
                 applied: Index(10),
                 committed: Index(10),
                 parked: None,
+                readiness: Ok(()),
                 log_ahead_ms: 0,
                 cut_off: false,
                 beyond: 0,
@@ -687,6 +690,10 @@ impl Overview for Fake {
             log_ahead_ms: state.log_ahead_ms,
             elections: 0,
         }
+    }
+
+    fn readiness(&self) -> Pending<'_, Result<(), String>> {
+        Box::pin(async { self.state.lock().readiness.clone() })
     }
 
     fn catalog(&self) -> Arc<Catalog> {

@@ -193,6 +193,10 @@ async fn a_node_says_whether_it_is_ready_and_why_not() {
     served.fake.change_with(|state| state.beyond = 0);
     served
         .fake
+        .change_with(|state| state.readiness = Err("it does not vote yet".into()));
+    check("it does not vote yet").await;
+    served
+        .fake
         .change_with(|state| (state.leader, state.committed) = (None, Index(10)));
     check("no leader").await;
     served

@@ -76,6 +76,9 @@ pub struct Status {
 pub trait Overview: Send + Sync {
     /// This node and its cluster as it sees them now.
     fn status(&self) -> Status;
+    /// Checks that this node's own state lets it serve requests and that it votes if it is meant to. The error is a reason for an
+    /// operator. Does not check that a leader is reachable.
+    fn readiness(&self) -> Pending<'_, Result<(), String>>;
     /// Applications, changes and nodes as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;
     /// How many more members may fail, now and with a plan, as the leader sees them.

@@ -1,6 +1,7 @@
 //! The hands of each kind of change: they act on what the log says, and what they find goes back into the log.
 
 mod announce;
+mod availability;
 mod clocks;
 mod comparison;
 mod conversions;
@@ -120,6 +121,7 @@ impl Hands {
         self.environment
             .spawn("introduction", introduction::run(self.clone(), join));
         self.environment.spawn("twins", twins::run(self.clone()));
+        self.environment.spawn("availability", availability::run(self.clone()));
         self.environment.spawn("departure", departure::run(self.clone()));
         self.environment
             .spawn("standing", standing::run(self.clone(), standing));

@@ -322,6 +322,14 @@ impl Group {
         }
     }
 
+    /// Returns whether this node is a voter, and not one that a joint configuration is still adding.
+    pub fn is_established_voter(&self) -> bool {
+        let config = self.raft.metrics().borrow_watched().membership_config.clone();
+        // A joint configuration lists the old voters first.
+        let voters = config.membership().get_joint_config().first();
+        voters.is_some_and(|voters| voters.contains(&self.node().0))
+    }
+
     /// Begins to watch the role, the leader and the members.
     pub fn watch(&self) -> Watch {
         let mut metrics = self.raft.server_metrics();

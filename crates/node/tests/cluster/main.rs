@@ -12,6 +12,7 @@ mod membership;
 mod observe;
 mod passed_on;
 mod quarantine;
+mod readiness;
 mod recovery;
 mod replay;
 mod safeguards;

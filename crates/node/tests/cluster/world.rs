@@ -200,7 +200,7 @@ impl World {
             kafka_address: String::new(),
             join: join.map(|join| if join == ITSELF { peer.clone() } else { join.to_owned() }),
             zone: String::new(),
-            named: false,
+            named: join.is_some() && !self.data(name).exists(),
             // A name says it: few tests have one.
             learner: name.starts_with("learner"),
             registry,

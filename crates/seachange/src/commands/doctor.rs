@@ -19,7 +19,7 @@ Example:
   seachange doctor --at 127.0.0.1:7070
 
 It looks at every member twice and names for each that needs attention one cause: unreachable, parked, disk space, fsync, apply,
-network, clock or elections. Exit code 1 when there is one.")]
+network, clock, elections or not ready. Exit code 1 when there is one.")]
 pub struct Arguments {
     /// Seconds between the two looks: what is shown is what happened in between
     #[arg(long, default_value_t = 2, value_name = "SECONDS", value_parser = seconds_within::<0, 600>)]

@@ -44,7 +44,7 @@ pub enum Command {
     /// Have a member lead
     #[command(after_help = "Example:\n  seachange members lead b")]
     Lead(LeadArguments),
-    /// Say that a member is about to be stopped: it does not lead, and load balancers turn to others, until it has started again
+    /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Refused if the quorum needs it
     #[command(after_help = "Example:\n  seachange members drain b")]
     Drain(DrainArguments),
 }
@@ -377,25 +377,41 @@ async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> 
 
 async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
-    let drained = MemberRequest {
-        drained: Some(is),
-        ..MemberRequest::default()
+    let set_drained = async |is: bool| {
+        let request = MemberRequest {
+            drained: Some(is),
+            ..MemberRequest::default()
+        };
+        admin.note_member(name, &request).await.map_err(explain)
     };
-    admin.note_member(name, &drained).await.map_err(explain)?;
     if !is {
+        set_drained(false).await?;
         return output::line(format!("{name} stays"));
     }
+    let before = admin.members().await.map_err(explain)?.members;
+    set_drained(true).await?;
     for _ in 0..LOOKS {
         let list = admin.members().await.map_err(explain)?;
-        if !one(&list.members, name)?.leader {
-            return output::line(format!(
-                "{name} can be stopped; once it has started again it serves as before"
-            ));
+        if list.leader.is_some() && !one(&list.members, name)?.leader {
+            return output::line(drained_message(name, &before));
         }
         environment.sleep(LOOK_AGAIN).await;
     }
-    let remedy = "Somebody else must be able to lead: seachange status shows who is up.";
-    Err(Stopped::failed(format!("{name} still leads"), remedy).into())
+    set_drained(false).await?;
+    let what = format!("cannot drain {name}: no other voter took over as leader, so the drain was cancelled");
+    Err(Stopped::failed(what, "Run seachange status to check the other voters.").into())
+}
+
+/// Promises that the member can be stopped only if the leader's release has checked the quorum.
+fn drained_message(name: &str, members: &[Member]) -> String {
+    let leader = members.iter().find(|member| member.leader);
+    if leader.is_none_or(|leader| leader.binary.starts_with("0.2.")) {
+        return format!(
+            "{name} is drained, but the leader may not have checked that a majority remains without it. Run seachange status before \
+             you stop it"
+        );
+    }
+    format!("{name} can be stopped; once it has started again it serves as before")
 }
 
 async fn change(

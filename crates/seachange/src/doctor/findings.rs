@@ -42,6 +42,8 @@ pub enum Cause {
     Clock,
     /// The cluster elects again and again.
     Elections,
+    /// Its readiness check fails for a reason that no other cause explains.
+    NotReady,
 }
 
 /// What is wrong with a node.
@@ -71,7 +73,8 @@ fn finding(node: &Checked) -> Option<Finding> {
         .or_else(|| apply(node))
         .or_else(|| network(node))
         .or_else(|| clock(node))
-        .or_else(|| elections(node))?;
+        .or_else(|| elections(node))
+        .or_else(|| not_ready(node))?;
     Some(Finding {
         node: node.node,
         name: node.name.clone(),
@@ -103,6 +106,11 @@ fn unreachable(node: &Checked) -> Found {
 fn parked(node: &Checked) -> Found {
     let reason = node.parked.as_ref()?;
     Some((Cause::Parked, format!("is parked and applies nothing: {reason}")))
+}
+
+fn not_ready(node: &Checked) -> Found {
+    let reason = node.not_ready.as_ref()?;
+    Some((Cause::NotReady, format!("is not ready: {reason}")))
 }
 
 fn disk_space(node: &Checked) -> Found {
@@ -279,6 +287,12 @@ mod tests {
         let mut node = healthy();
         change(&mut node);
         findings(&[node]).pop().map(|finding| (finding.cause, finding.text))
+    }
+
+    #[test]
+    fn unready_node_is_reported() {
+        let finding = found(|node| node.not_ready = Some("it does not vote yet".into()));
+        assert_eq!(finding.map(|(cause, _)| cause), Some(Cause::NotReady));
     }
 
     #[test]

@@ -26,6 +26,7 @@ mod peers;
 mod planning;
 #[path = "../../../../testing/prerequisites.rs"]
 mod prerequisites;
+mod readiness;
 mod releases;
 mod replay;
 mod roll;

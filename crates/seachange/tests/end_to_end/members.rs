@@ -22,6 +22,7 @@ async fn a_lost_member_is_taken_out_and_all_is_well_again() {
     assert!(line.fails(1, &["members", "set", "a,b,d"]).contains("no member \"d\""));
     cluster.kill(2).unwrap();
     assert!(line.ok(&["status"]).contains("No voter may fail"));
+    assert!(line.fails(1, &["members", "drain", "b"]).contains("members_degrade"));
     // The leader takes it for alive until it has missed some heartbeats.
     let removed = environment::timeout(&environment, Duration::from_secs(60), async {
         loop {
@@ -74,6 +75,7 @@ async fn members_are_looked_at_lead_are_drained_and_end_once_they_are_taken_out(
     assert_eq!(line.ok(&["members", "lead", "b"]), "b leads");
     assert!(line.ok(&["members", "drain", "b"]).starts_with("b can be stopped"));
     assert!(line.ok(&["members", "list"]).contains("is about to be stopped"));
+    assert!(line.fails(1, &["members", "drain", "c"]).contains("members_degrade"));
     line.ok(&["members", "drain", "b", "--end"]);
     line.ok(&["members", "demote", "c", "--allow-degraded"]);
     line.ok(&["members", "promote", "c"]);

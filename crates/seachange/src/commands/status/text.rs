@@ -28,7 +28,7 @@ pub(super) fn describe(view: &View) -> String {
     )];
     if !view.served_at.is_empty() {
         parts.push(format!(
-            "Another cluster has taken over, and serves all clients at {}.",
+            "Another cluster has taken over. Requests are forwarded to {}.",
             view.served_at.join(", ")
         ));
     }

@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use client::Admin;
 use client::wire::{ApplicationInfo, ChangeRecord, Health, Member, Role, Status};
@@ -13,6 +14,8 @@ use crate::output::grouped;
 const LAG_MAX: u64 = 10_000;
 /// By how much a clock may be off without a word, as in `doctor`.
 const CLOCK_OFF_MS_MAX: u64 = 5_000;
+/// Timeout for requests that the cluster forwards to its successor.
+const FORWARDED_MAX: Duration = Duration::from_secs(3);
 
 /// A cluster as its members tell it, each asked at its own address.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -150,12 +153,28 @@ impl View {
         }
         let leader = first.leader_http.as_ref().and_then(|leader| admin.at(leader).ok());
         // The leader knows the changes first; where there is none, any node's word is good.
-        let (apps, changes) = match leader {
-            Some(leader) if leader_answers(&first, &answers) => (leader.apps().await, leader.changes().await),
-            Some(_) | None => (admin.apps().await, admin.changes().await),
+        let source = leader
+            .as_ref()
+            .filter(|_| leader_answers(&first, &answers))
+            .unwrap_or(admin);
+        let forwards = heard(&first, &answers).any(|status| !status.served_at.is_empty());
+        let forwarded = if forwards {
+            let listed = environment::timeout(environment, FORWARDED_MAX, listings(source)).await;
+            listed.ok().and_then(Result::ok)
+        } else {
+            None
         };
-        let (apps, changes) = (apps.map_err(explain)?.apps, changes.map_err(explain)?.changes);
-        let mut view = View::of(&first, &answers, apps, changes).confirmed_by(&health);
+        let forwarding_fails = forwards && forwarded.is_none();
+        let (apps, changes) = match forwarded {
+            Some(listed) => listed,
+            None => listings(&source.here()).await.map_err(explain)?,
+        };
+        let mut view = View::of(&first, &answers, apps, changes);
+        if forwarding_fails {
+            let trouble = "requests that this cluster forwards to its successor fail";
+            view.troubles.insert(trouble.to_owned());
+        }
+        let mut view = view.confirmed_by(&health);
         let since_ms = newest(&first, &answers).rolling_since_ms;
         view.roll = since_ms.map(|since_ms| RollView::of(since_ms, &view.members, environment.clock.wall_ms()));
         Ok(view)
@@ -223,8 +242,11 @@ impl View {
             (self.leader, self.leader_http) = (None, None);
         }
         for (member, health) in self.members.iter_mut().zip(health) {
-            let health = health.as_ref().filter(|_| member.reachable);
-            member.not_ready = health.and_then(|health| health.reason.clone());
+            let reason = match health {
+                Some(health) => health.reason.clone(),
+                None => Some("it did not respond to the readiness check".to_owned()),
+            };
+            member.not_ready = reason.filter(|_| member.reachable);
         }
         self.wrongs = self.find_wrongs();
         self.ok = self.wrongs.is_empty();
@@ -240,7 +262,11 @@ impl View {
                     .to_owned(),
             );
         }
-        wrongs.extend(self.members.iter().flat_map(|member| member.wrongs(self.leader)));
+        wrongs.extend(
+            self.members
+                .iter()
+                .flat_map(|member| member.wrongs(self.leader, &self.troubles)),
+        );
         if self.elections > ELECTIONS_MAX {
             wrongs.push(format!(
                 "{} elections in the last ten minutes: the nodes reach each other slowly or not at all times, or their machines \
@@ -279,6 +305,10 @@ impl View {
             grouped(*applied)
         ))
     }
+}
+
+async fn listings(admin: &Admin) -> Result<(Vec<ApplicationInfo>, Vec<ChangeRecord>), client::Error> {
+    Ok((admin.apps().await?.apps, admin.changes().await?.changes))
 }
 
 /// The answers that are of `first`'s cluster, and `first`.
@@ -370,8 +400,8 @@ impl MemberView {
         }
     }
 
-    /// What is wrong with it, in a cluster that has this leader.
-    fn wrongs(&self, leader: Option<u64>) -> Vec<String> {
+    /// Returns its problems in a cluster that has this leader. `troubles` of the whole cluster are not repeated.
+    fn wrongs(&self, leader: Option<u64>, troubles: &BTreeSet<String>) -> Vec<String> {
         let name = &self.name;
         if let Some(error) = &self.error {
             return vec![format!("node {name} cannot be reached: {error}")];
@@ -381,7 +411,9 @@ impl MemberView {
             (Some(reason), ..) => Some(format!("node {name} is parked: {reason}")),
             (None, Some(lag), _) => Some(format!("node {name} is {} entries behind", grouped(lag))),
             // Without a leader none is ready, and that is said already.
-            (None, None, Some(reason)) if leader.is_some() => Some(format!("node {name} is not ready: {reason}")),
+            (None, None, Some(reason)) if leader.is_some() && !troubles.contains(reason) => {
+                Some(format!("node {name} is not ready: {reason}"))
+            }
             (None, None, _) => None,
         };
         let refuses = self.refuses.as_ref().map(|why| match leader == Some(self.node) {
@@ -568,6 +600,14 @@ pub(super) mod tests {
         let view = view().confirmed_by(&[well.clone(), well, behind]);
         assert_eq!(view.leader, Some(1));
         assert_eq!(view.wrongs, ["node n3 is not ready: the node is 20,000 entries behind"]);
+    }
+
+    #[test]
+    fn unanswered_readiness_check_is_reported() {
+        let answers = [1, 2, 3].map(|node| Ok(status(node)));
+        let view = View::of(&status(1), &answers, Vec::new(), Vec::new());
+        let view = view.confirmed_by(&[health(None, None), health(None, None), None]);
+        assert!(!view.ok && view.members[2].not_ready.is_some(), "{view:?}");
     }
 
     #[test]

@@ -1,0 +1,177 @@
+//! Decides whether this node can serve requests and counts toward the quorum. The edge adds the checks that concern the leader.
+
+use std::time::Duration;
+
+use environment::timeout;
+use host::Registry;
+use machine::{Catalog, Code, NodeId};
+
+use crate::handle::Handle;
+use crate::published::Facts;
+use crate::troubles;
+
+/// Maximum time that a check waits for startup to finish, so that a node with little to replay passes its first check.
+const STARTUP_WAIT: Duration = Duration::from_millis(400);
+
+/// Returns the reason why the node is not ready, if there is one.
+pub async fn check(handle: &Handle) -> Result<(), String> {
+    let (published, condition) = (&handle.published, handle.upkeep.condition());
+    let startup = timeout(
+        handle.leader.environment(),
+        STARTUP_WAIT,
+        published.started.reach(machine::Index(1)),
+    );
+    if startup.await.is_err() {
+        return Err(
+            "the node is starting: it has not yet replayed its log and checked which cluster serves".to_owned(),
+        );
+    }
+    let (facts, notes) = (published.facts(), condition.notes());
+    let (catalog, node) = (&facts.catalog, handle.node);
+    let reason = notes
+        .repair
+        .map(|_| "the node is about to restart and rebuild its state".to_owned())
+        .or_else(|| diverged(&facts, node))
+        .or_else(|| {
+            let from = notes.votes_from?;
+            Some(format!(
+                "the node lost log entries and does not vote until it has entry {from} again"
+            ))
+        })
+        .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()))
+        .or_else(|| missing_code(catalog, &handle.registry))
+        .or_else(|| troubles::in_doubt(catalog))
+        .or_else(|| published.service_fault(catalog));
+    reason.map_or(Ok(()), Err)
+}
+
+fn diverged(facts: &Facts, node: NodeId) -> Option<String> {
+    if !facts.differing().contains(&node) {
+        return None;
+    }
+    let mark = facts.comparison.mark;
+    match facts.comparison.difference(node, &facts.catalog.voters) {
+        // The node reported this digest before it was rebuilt.
+        Some(difference) if facts.marked != Some((mark, difference.own)) => None,
+        Some(_) => Some(format!(
+            "the node's data diverged from the majority's before entry {mark}"
+        )),
+        None => Some(format!(
+            "the node's data differed from another member's before entry {mark}, and no majority shows which is correct: run \
+             `seachange rebuild` on the incorrect node, then `seachange verify`"
+        )),
+    }
+}
+
+/// An orchestrator stops the next node as soon as this one is ready, so a future voter must not be ready before it votes.
+fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
+    let is_learner = catalog.member_notes(node).learner || catalog.cluster.members.beside.demoted.contains(&node);
+    if votes || is_learner {
+        return None;
+    }
+    Some(match catalog.namesake(node) {
+        Some(old) => format!(
+            "the node does not vote yet: it replaces node {old}, which has the same name, once that node has stopped responding"
+        ),
+        None => "the node does not vote yet: it becomes a voter once it has caught up".to_owned(),
+    })
+}
+
+/// Checks the versions that a command may call. A version that an upgrade is still preparing is not among them.
+fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
+    let applications = catalog.applications.values();
+    let mut activated = applications.flat_map(|application| application.in_force_so_far());
+    let missing = activated.find(|version| {
+        let manifest = &version.manifest;
+        !catalog.is_let_go(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
+    })?;
+    let why = match missing.code {
+        Code::Wasm { .. } => "its module is not compiled yet; the node's log reports a failed compilation",
+        Code::Native => "it is not linked into this binary",
+    };
+    let (application, version) = (&missing.manifest.application, missing.manifest.version);
+    Some(format!("the node cannot run version {version} of {application}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{
+        Application, ApplicationVersion, Comparison, Digest, Index, Manifest, MeterNumber, StateDigest, Version,
+    };
+
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+
+    #[test]
+    fn only_deliberate_learners_need_no_vote() {
+        let mut catalog = Catalog::default();
+        assert_eq!(awaits_vote(&catalog, ME, true), None);
+        assert!(awaits_vote(&catalog, ME, false).is_some());
+        catalog.cluster.members.beside.demoted.insert(ME);
+        assert_eq!(awaits_vote(&catalog, ME, false), None, "it is being demoted");
+        catalog.cluster.members.beside.demoted.clear();
+        catalog.cluster.members.notes.entry(ME).or_default().learner = true;
+        assert_eq!(awaits_vote(&catalog, ME, false), None);
+    }
+
+    #[test]
+    fn divergence_is_judged_by_the_current_digest() {
+        let digest = |rows| StateDigest { rows, history: 0 };
+        let is_diverged = |reported: &[u128], own: u128| {
+            let comparison = Comparison {
+                mark: Index(9),
+                found: (1..).map(NodeId).zip(reported.iter().copied().map(digest)).collect(),
+            };
+            let catalog = Catalog {
+                voters: [1, 2, 3].map(NodeId).into(),
+                ..Catalog::default()
+            };
+            let facts = Facts {
+                catalog: catalog.into(),
+                comparison: comparison.into(),
+                marked: Some((Index(9), digest(own))),
+                ..Facts::default()
+            };
+            diverged(&facts, ME).is_some()
+        };
+        assert!(!is_diverged(&[5, 5, 5], 5));
+        assert!(!is_diverged(&[5, 5, 6], 5), "another node diverged");
+        assert!(is_diverged(&[6, 5, 5], 6));
+        assert!(!is_diverged(&[6, 5, 5], 5), "it was rebuilt since");
+        assert!(is_diverged(&[6, 5], 6), "there is no majority");
+    }
+
+    #[test]
+    fn only_activated_modules_must_be_compiled() {
+        let version = ApplicationVersion {
+            manifest: Manifest {
+                application: "ledger".into(),
+                version: Version(1),
+                about: String::new(),
+                commands: Vec::new(),
+                queries: Vec::new(),
+                tables: Vec::new(),
+                streams: Vec::new(),
+            },
+            code: Code::Wasm {
+                module: Digest([7; 32]),
+                meter: MeterNumber(1),
+            },
+        };
+        let check = |active: Option<Version>| {
+            let application = Application {
+                in_force: active,
+                versions: [(Version(1), version.clone())].into(),
+                tables: Default::default(),
+                reversible: None,
+                history: active.map(|active| (Index(5), active)).into_iter().collect(),
+            };
+            let mut catalog = Catalog::default();
+            catalog.applications.insert("ledger".into(), application);
+            missing_code(&catalog, &Registry::new(Vec::new()))
+        };
+        assert_eq!(check(None), None, "the version is being prepared");
+        assert!(check(Some(Version(1))).is_some());
+    }
+}
