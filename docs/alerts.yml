@@ -107,6 +107,14 @@ groups:
           summary: "node {{ $labels.instance }} is parked: it applies nothing"
           runbook: "docs/operating.md#a-parked-node"
 
+      - alert: SeachangeNotReady
+        expr: seachange_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} is not ready; /readyz gives the reason"
+          runbook: "docs/operating.md#readiness"
+
       - alert: SeachangeApplyLags
         expr: seachange_apply_lag_entries > 1000
         for: 1m

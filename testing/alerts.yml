@@ -207,6 +207,8 @@ tests:
       - {series: 'seachange_peer_reached{job="seachange", instance="a:2", peer="1"}', values: '0x80'}
       - {series: 'seachange_peer_lag_entries{job="seachange", instance="a:1", peer="2"}', values: '10x80'}
       - {series: 'seachange_peer_lag_entries{job="seachange", instance="a:1", peer="3"}', values: '20000x80'}
+      - {series: 'seachange_ready{job="seachange", instance="a:1"}', values: '1x35 0x8 1x36'}
+      - {series: 'seachange_ready{job="seachange", instance="a:2"}', values: '0x80'}
       - {series: 'seachange_parked{job="seachange", instance="a:2"}', values: '1x80'}
       - {series: 'seachange_apply_lag_entries{job="seachange", instance="a:2"}', values: '5000x80'}
       - {series: 'seachange_slow_commands_total{job="seachange", instance="a:1"}', values: '0+1x80'}
@@ -241,6 +243,13 @@ tests:
             exp_annotations:
               summary: "node a:2 is parked: it applies nothing"
               runbook: "docs/operating.md#a-parked-node"
+      - eval_time: 10m
+        alertname: SeachangeNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, job: seachange, instance: "a:2"}
+            exp_annotations:
+              summary: "node a:2 is not ready; /readyz gives the reason"
+              runbook: "docs/operating.md#readiness"
       - eval_time: 10m
         alertname: SeachangeApplyLags
         exp_alerts:
