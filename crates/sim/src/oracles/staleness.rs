@@ -13,7 +13,7 @@ use crate::fleet::{Machine, Number};
 /// Bytes of the log that are read at once.
 const READ_BYTES: usize = 1 << 20;
 
-/// What the invariants remember of all clusters.
+/// The history of all clusters, as far as the invariants need it.
 #[derive(Default)]
 pub struct Staleness {
     /// The highest applied index that was checked, by cluster.

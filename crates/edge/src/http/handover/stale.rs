@@ -12,7 +12,7 @@ use machine::{
 use crate::http::Api;
 use crate::http::migrations::other_cluster;
 
-/// What the receiver's own state says about a request.
+/// The result of checking a request against the receiver's own state.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     /// Propose it under this change id.
