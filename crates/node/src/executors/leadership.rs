@@ -154,8 +154,8 @@ const HANDOVER_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// Asks the voters that are alive to lead, the one whose log has come furthest first; true when one has taken over.
 ///
-/// A leader that has asked takes no more writes until there is a new term. So one that nobody took over from calls an
-/// election: it may win it, and is then as good as before.
+/// After a handover request, the leader accepts no writes until a new term begins. If no member takes over, the followers' election
+/// timeouts start that term. This node must not call an election: on a slow disk it may not yet know that it was replaced.
 pub async fn hand_over(environment: &Environment, group: &Group, me: NodeId) -> bool {
     let voters: Vec<NodeId> = group.view().members.iter().map(|member| member.node).collect();
     hand_over_to(environment, group, me, &voters).await
@@ -170,7 +170,6 @@ pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, 
         .filter(|member| member.voter && member.alive && member.node != me && to.contains(&member.node))
         .collect();
     others.sort_by_key(|member| std::cmp::Reverse(member.matched));
-    let asked = !others.is_empty();
     for member in others {
         info!(to = %member.node, "handing leadership over");
         group.hand_over(member.node).await;
@@ -182,9 +181,6 @@ pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, 
         if timeout(environment, HANDOVER_ATTEMPT, gone).await.is_ok() {
             return true;
         }
-    }
-    if asked {
-        group.elect().await;
     }
     false
 }

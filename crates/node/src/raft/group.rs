@@ -459,12 +459,6 @@ impl Group {
         self.raft.trigger().transfer_leader(to.0).await.ok();
     }
 
-    /// Calls an election, which begins a new term.
-    pub async fn elect(&self) {
-        // Whether it was won shows in the view.
-        self.raft.trigger().elect(false).await.ok();
-    }
-
     /// Calls an election if a majority has not heard from the leader for as long as it may be silent.
     pub(super) async fn elect_if_missed(&self) {
         // Whether it was won shows in the view.
