@@ -3,8 +3,7 @@
 use sim::explore::{run_all, run_apart};
 use sim::plan::plan;
 
-/// Seeds whose runs are short, with every kind of trouble among them, clusters of two and four nodes, and two clusters that take over from each
-/// other.
+/// Seeds with short runs: episodes, mixed faults on two to five nodes, and takeovers.
 const SEEDS: [u64; 11] = [1, 2, 5, 12, 15, 152, 246, 395, 2078, 2264, 2404];
 
 #[test]
