@@ -4,10 +4,12 @@
 //! members about both. It adopts the highest term, so that it cannot follow a deposed leader, and it does not vote until its
 //! log again holds every entry that it is known to have acknowledged. Members that are down cannot contribute.
 
+use std::collections::BTreeMap;
+
 use environment::{Environment, Listener, timeout};
 use futures::future::{join, join_all};
 use machine::codec::Codec;
-use machine::{Catalog, Feature, Index, Term};
+use machine::{Catalog, Feature, Index, NodeId, Term};
 use store::format::identity::StoredIdentity;
 use store::log::{Log, Vote};
 use tracing::warn;
@@ -16,20 +18,26 @@ use crate::condition::Condition;
 use crate::limits::MEMORY_ASKED_MAX;
 use crate::peer::door::Door;
 use crate::peer::frames::{self, Frame, Kind};
+use crate::repair::Front;
 use crate::{peer, raft};
 
-/// One member's knowledge of this node. A field is `None` if the member did not respond in time.
-struct Report {
+/// What the other members have reported so far.
+#[derive(Default)]
+struct Reports {
     /// The last entry that this node is known to have acknowledged.
-    held: Option<Index>,
-    /// The member's current term.
-    term: Option<Term>,
+    held: Index,
+    /// The current term of each member that responded.
+    terms: BTreeMap<NodeId, Term>,
+    /// The term of a leader that a quorum has confirmed without this node.
+    confirmed: Option<Term>,
 }
 
 /// Restores the term from the other members, and suspends voting if the log has lost acknowledged entries.
 ///
+/// A detected copy waits until the term is certain: the member that detected it may itself be a deposed leader.
+///
 /// # Errors
-/// The disk failed, or the directory is an older copy and the term could not be learned.
+/// The disk failed.
 pub async fn check(
     environment: &Environment,
     listener: &dyn Listener,
@@ -37,33 +45,66 @@ pub async fn check(
     (catalog, log): (&Catalog, &Log),
     condition: &Condition,
 ) -> Result<(), String> {
-    let others = catalog.cluster.nodes.iter().filter(|(node, _)| **node != identity.node);
-    let asked = others.map(|(_, member)| report(environment, &member.peer_address, identity, catalog));
-    let reports = Door::new(environment, identity.nonce)
-        .meanwhile(listener, join_all(asked))
-        .await;
+    // The checkpoint can be older than the notes, or name no member at all.
+    let registered = catalog.cluster.nodes.iter();
+    let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
+    let mut members: BTreeMap<NodeId, String> = registered.chain(condition.notes().peers).collect();
+    members.remove(&identity.node);
     let (last, last_term) = log.last().unwrap_or_default();
-    // An installed snapshot can end in a later term than the saved vote.
-    let term = reports
-        .iter()
-        .filter_map(|report| report.term)
-        .fold(last_term, Term::max);
-    adopt_term(log, term)?;
+    // A node that already may not vote up to an entry has learned the term before it noted that.
+    let accounted_for = last.max(condition.votes_from().unwrap_or_default());
+    let gathering = gather(environment, identity, &members, accounted_for);
+    let reports = Door::new(environment, identity.nonce)
+        .meanwhile(listener, gathering)
+        .await;
 
-    let witnesses = || reports.iter().filter(|report| report.held > Some(last));
-    let Some(held) = witnesses().filter_map(|report| report.held).max() else {
-        return Ok(());
-    };
-    warn!(%held, %last, "the data directory is an older copy; this node does not vote until its log has caught up");
-    condition.note(|notes| notes.votes_from = notes.votes_from.max(Some(held)))?;
-    if witnesses().any(|report| report.held == Some(held) && report.term.is_some()) {
+    // An installed snapshot can end in a later term than the saved vote.
+    let terms = reports.terms.into_values().chain(reports.confirmed);
+    let term = terms.fold(last_term, Term::max);
+    adopt_term(log, term)?;
+    let held = reports.held;
+    if held <= accounted_for {
         return Ok(());
     }
-    Err(
-        "the data directory is an older copy, and the member that detected this did not report its term. Start the node \
-         again, or join with an empty directory"
-            .to_owned(),
-    )
+    warn!(%held, %last, "the data directory is an older copy; this node does not vote until its log has caught up");
+    condition.note(|notes| notes.votes_from = Some(held))
+}
+
+/// Asks the members once, or until the term is certain if they know of an acknowledged entry after `accounted_for`.
+async fn gather(
+    environment: &Environment,
+    identity: &StoredIdentity,
+    members: &BTreeMap<NodeId, String>,
+    accounted_for: Index,
+) -> Reports {
+    let mut reports = Reports::default();
+    let mut warned = false;
+    loop {
+        let asked = members.values().map(|address| report(environment, address, identity));
+        for (node, (held, term)) in members.keys().zip(join_all(asked).await) {
+            reports.held = reports.held.max(held.unwrap_or_default());
+            reports.terms.extend(term.map(|term| (*node, term)));
+        }
+        if reports.held <= accounted_for || reports.terms.len() == members.len() {
+            return reports;
+        }
+        let asked = members.values();
+        let asked = asked.map(|address| call(environment, address, identity, Kind::Front, Vec::new()));
+        let fronts = join_all(asked).await.into_iter().flatten();
+        reports.confirmed = fronts
+            .filter_map(|front| Some(Front::from_bytes(&front).ok()?.term))
+            .max();
+        if reports.confirmed.is_some() {
+            return reports;
+        }
+        if !std::mem::replace(&mut warned, true) {
+            warn!(
+                "the data directory is an older copy, so this node cannot start until the other members have a leader or \
+                 all of them respond. Start them. If a majority is permanently lost, run `seachange recover` on a survivor"
+            );
+        }
+        environment.sleep(MEMORY_ASKED_MAX).await;
+    }
 }
 
 /// Enters `term` with a vote for no node: this node may already have voted in it, and must not vote twice.
@@ -80,10 +121,11 @@ fn adopt_term(log: &Log, term: Term) -> Result<(), String> {
         .map_err(|error| format!("the vote could not be saved: {error}"))
 }
 
-async fn report(environment: &Environment, address: &str, identity: &StoredIdentity, catalog: &Catalog) -> Report {
+/// Returns the last entry that a member knows this node to have acknowledged, and that member's term.
+async fn report(environment: &Environment, address: &str, identity: &StoredIdentity) -> (Option<Index>, Option<Term>) {
     let held = async {
         // Release 0.1.0 does not know this request.
-        if !catalog.has(Feature::Members) {
+        if identity.level < Feature::Members.level() {
             return None;
         }
         let response = call(environment, address, identity, Kind::Held, identity.node.to_bytes()).await?;
@@ -93,8 +135,7 @@ async fn report(environment: &Environment, address: &str, identity: &StoredIdent
         let probe = raft::term_probe(identity.node);
         raft::probed_term(&call(environment, address, identity, Kind::PreVote, probe).await?)
     };
-    let (held, term) = join(held, term).await;
-    Report { held, term }
+    join(held, term).await
 }
 
 async fn call(
@@ -118,7 +159,7 @@ async fn call(
 #[cfg(test)]
 mod tests {
     use environment::real;
-    use machine::{ClusterCatalog, ClusterId, Level, Node, NodeId};
+    use machine::{ClusterCatalog, ClusterId, Level, Node};
     use store::log::{Identity, LogOptions};
 
     use super::*;
@@ -126,7 +167,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(5);
 
-    /// Plays node 2, which knows that node 1 held `held`, and reports `term` if there is one.
+    /// Plays node 2, which knows that node 1 held `held`, and reports `term` if there is one. It leads in term 12.
     async fn member(listener: Box<dyn Listener>, held: Index, term: Option<Term>, environment: Environment) {
         while let Ok((mut stream, _)) = listener.accept().await {
             environment.spawn("connection", async move {
@@ -148,6 +189,10 @@ mod tests {
                         let vote = [term.to_bytes(), NodeId(2).to_bytes(), true.to_bytes()].concat();
                         let rest = [false.to_bytes(), Index(0).to_bytes(), Term(0).to_bytes()].concat();
                         (Kind::Answer, [vote, rest].concat())
+                    }
+                    (Kind::Front, _) => {
+                        let (leader, term, last) = (NodeId(2), Term(12), held);
+                        (Kind::Answer, Front { leader, term, last }.to_bytes())
                     }
                     _ => (Kind::Failed, Vec::new()),
                 };
@@ -233,8 +278,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn older_copy_without_term_does_not_start() {
-        let (started, votes_from, _) = start(2, 100, None).await;
-        assert_eq!((started, votes_from), (false, Some(Index(100))));
+    async fn confirmed_leader_replaces_missing_term() {
+        assert_eq!(start(2, 100, None).await, (true, Some(Index(100)), (Term(12), None)));
     }
 }
