@@ -155,7 +155,7 @@ fn not_taken_over(old: &str, new: &str) -> Finding {
 }
 
 async fn handover_record(hands: &Hands, addresses: &[String]) -> Result<HandoverRecord, Error> {
-    hands.other_cluster(addresses).map_err(Error::Invalid)?.handover().await
+    hands.observer_of(addresses).map_err(Error::Invalid)?.handover().await
 }
 
 #[cfg(test)]

@@ -65,6 +65,14 @@ impl Hands {
     /// Leadership was not confirmed, or an address is invalid.
     pub(super) async fn other_cluster(&self, addresses: &[String]) -> Result<Admin, String> {
         self.confirm_leadership().await?;
+        self.observer_of(addresses)
+    }
+
+    /// Returns a client for another cluster that any node may use, but only to read.
+    ///
+    /// # Errors
+    /// An address is invalid.
+    pub(super) fn observer_of(&self, addresses: &[String]) -> Result<Admin, String> {
         let options = Options::new(addresses).named("another cluster");
         let there = Admin::new(self.environment.clone(), options.deadline(MIGRATION_CALL_TIMEOUT));
         there.map(|there| there.here()).map_err(|error| error.to_string())
