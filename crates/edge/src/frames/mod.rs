@@ -23,7 +23,7 @@ use machine::{Cluster, ClusterId, Fence, Right, Wish};
 use crate::codes::Refusal;
 use crate::edge::EdgeOptions;
 use crate::entrance::{self, Doorkeeper, Guest, Shown};
-use crate::limits::Limits;
+use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::observe::RouteMeasures;
 use crate::router::Router;
 use crate::stop::Stop;
@@ -130,6 +130,8 @@ impl Frames {
         };
         match more {
             0 => Ok(()),
+            // The client reconnects, and is then served here.
+            _ if !self.still_has_successor().await => Ok(()),
             _ => {
                 successor::join(
                     &self.environment,
@@ -140,6 +142,13 @@ impl Frames {
                 .await
             }
         }
+    }
+
+    /// Catches up for a limited time, and returns whether another cluster still serves. A replaying node may show a handover that
+    /// was reverted since. The protocol has no hop count, so the two clusters would forward a connection to each other endlessly.
+    async fn still_has_successor(&self) -> bool {
+        let _ = timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
+        self.cluster.catalog().cluster.service.successor().is_some()
     }
 
     /// Ends when the node stops, or what the client has shown here is good no more: the other cluster never sees its certificate.
