@@ -21,7 +21,13 @@ use crate::peer::frames::{self, Frame, Kind};
 use crate::repair::Front;
 use crate::{peer, raft};
 
-/// What the other members have reported so far.
+/// Exists in the data directory from the detection of an older copy until its term is certain.
+const TERM_UNCERTAIN_FILE: &str = "term-uncertain";
+
+/// Peer addresses of the other members.
+type Addresses = BTreeMap<NodeId, String>;
+
+/// The responses of the other members so far.
 #[derive(Default)]
 struct Reports {
     /// The last entry that this node is known to have acknowledged.
@@ -48,62 +54,77 @@ pub async fn check(
     // The checkpoint can be older than the notes, or name no member at all.
     let registered = catalog.cluster.nodes.iter();
     let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
-    let mut members: BTreeMap<NodeId, String> = registered.chain(condition.notes().peers).collect();
+    let mut members: Addresses = registered.chain(condition.notes().peers).collect();
     members.remove(&identity.node);
     let (last, last_term) = log.last().unwrap_or_default();
-    // A node that already may not vote up to an entry has learned the term before it noted that.
-    let accounted_for = last.max(condition.votes_from().unwrap_or_default());
-    let gathering = gather(environment, identity, &members, accounted_for);
-    let reports = Door::new(environment, identity.nonce)
+    let disk = &*environment.disk;
+    let marker = condition.data().join(TERM_UNCERTAIN_FILE);
+    let disk_error = |error: std::io::Error| format!("{}: {error}", marker.display());
+    let mut reports = Reports::default();
+    let gathering = async {
+        let mut warned = false;
+        loop {
+            reports.ask_members(environment, identity, &members).await;
+            let held = reports.held;
+            if held > last.max(condition.votes_from().unwrap_or_default()) {
+                warn!(%held, %last, "the data directory is an older copy; this node does not vote until its log has caught up");
+                // Both are saved before waiting, because the member that detected the copy may be down at the next start.
+                disk.write_whole(&marker, &[]).map_err(disk_error)?;
+                condition.note(|notes| notes.votes_from = Some(held))?;
+            }
+            if !disk.exists(&marker).map_err(disk_error)? {
+                return Ok::<bool, String>(false);
+            }
+            if reports.terms.len() == members.len() || reports.ask_leader(environment, identity, &members).await {
+                return Ok(true);
+            }
+            if !std::mem::replace(&mut warned, true) {
+                warn!(
+                    "the data directory is an older copy, so this node cannot start until the other members have a leader or \
+                     all of them respond. Start them. If a majority is lost or also started from older copies, run \
+                     `seachange recover` on an intact member"
+                );
+            }
+            environment.sleep(MEMORY_ASKED_MAX).await;
+        }
+    };
+    let is_copy = Door::new(environment, identity.nonce)
         .meanwhile(listener, gathering)
-        .await;
+        .await?;
 
     // An installed snapshot can end in a later term than the saved vote.
     let terms = reports.terms.into_values().chain(reports.confirmed);
     let term = terms.fold(last_term, Term::max);
     adopt_term(log, term)?;
-    let held = reports.held;
-    if held <= accounted_for {
-        return Ok(());
+    if is_copy {
+        let removed = disk.remove_file(&marker);
+        removed
+            .and_then(|()| disk.sync_dir(condition.data()))
+            .map_err(disk_error)?;
     }
-    warn!(%held, %last, "the data directory is an older copy; this node does not vote until its log has caught up");
-    condition.note(|notes| notes.votes_from = Some(held))
+    Ok(())
 }
 
-/// Asks the members once, or until the term is certain if they know of an acknowledged entry after `accounted_for`.
-async fn gather(
-    environment: &Environment,
-    identity: &StoredIdentity,
-    members: &BTreeMap<NodeId, String>,
-    accounted_for: Index,
-) -> Reports {
-    let mut reports = Reports::default();
-    let mut warned = false;
-    loop {
+impl Reports {
+    async fn ask_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
         let asked = members.values().map(|address| report(environment, address, identity));
         for (node, (held, term)) in members.keys().zip(join_all(asked).await) {
-            reports.held = reports.held.max(held.unwrap_or_default());
-            reports.terms.extend(term.map(|term| (*node, term)));
+            self.held = self.held.max(held.unwrap_or_default());
+            self.terms.extend(term.map(|term| (*node, term)));
         }
-        if reports.held <= accounted_for || reports.terms.len() == members.len() {
-            return reports;
-        }
-        let asked = members.values();
-        let asked = asked.map(|address| call(environment, address, identity, Kind::Front, Vec::new()));
-        let fronts = join_all(asked).await.into_iter().flatten();
-        reports.confirmed = fronts
-            .filter_map(|front| Some(Front::from_bytes(&front).ok()?.term))
-            .max();
-        if reports.confirmed.is_some() {
-            return reports;
-        }
-        if !std::mem::replace(&mut warned, true) {
-            warn!(
-                "the data directory is an older copy, so this node cannot start until the other members have a leader or \
-                 all of them respond. Start them. If a majority is permanently lost, run `seachange recover` on a survivor"
-            );
-        }
-        environment.sleep(MEMORY_ASKED_MAX).await;
+    }
+
+    /// Returns whether a leader confirmed its term with a quorum. The leader may have joined after the copy was made.
+    async fn ask_leader(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) -> bool {
+        let asked = members.values().map(|address| async move {
+            let leader = call(environment, address, identity, Kind::WhoLeads, Vec::new()).await;
+            let leader = leader.and_then(|leader| String::from_bytes(&leader).ok());
+            let leader = leader.as_ref().unwrap_or(address);
+            let front = call(environment, leader, identity, Kind::Front, Vec::new()).await?;
+            Some(Front::from_bytes(&front).ok()?.term)
+        });
+        self.confirmed = join_all(asked).await.into_iter().flatten().max();
+        self.confirmed.is_some()
     }
 }
 
