@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use environment::timeout;
 use host::Registry;
-use machine::{Catalog, Code, NodeId};
+use machine::{ApplicationVersion, Catalog, Code, NodeId};
 
 use crate::handle::Handle;
 use crate::published::Facts;
@@ -80,7 +80,12 @@ fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
 /// Checks the versions that a command may call. A version that an upgrade is still preparing is not among them.
 fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
     let applications = catalog.applications.values();
-    let mut activated = applications.flat_map(|application| application.in_force_so_far());
+    let mut activated = applications.flat_map(|application| {
+        // A binary may drop a superseded native version before the cluster has retired it.
+        let is_active = |version: &&ApplicationVersion| application.in_force == Some(version.manifest.version);
+        let versions = application.in_force_so_far();
+        versions.filter(move |version| version.code != Code::Native || is_active(version))
+    });
     let missing = activated.find(|version| {
         let manifest = &version.manifest;
         !catalog.is_let_go(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
@@ -95,9 +100,7 @@ fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use machine::{
-        Application, ApplicationVersion, Comparison, Digest, Index, Manifest, MeterNumber, StateDigest, Version,
-    };
+    use machine::{Application, Comparison, Digest, Index, Manifest, MeterNumber, StateDigest, Version};
 
     use super::*;
 
