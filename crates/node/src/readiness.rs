@@ -91,7 +91,7 @@ fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
         !catalog.is_let_go(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
     })?;
     let why = match missing.code {
-        Code::Wasm { .. } => "its module is not compiled yet; the node's log reports a failed compilation",
+        Code::Wasm { .. } => "its module is not compiled yet. If this persists, check the node's log",
         Code::Native => "it is not linked into this binary",
     };
     let (application, version) = (&missing.manifest.application, missing.manifest.version);

@@ -123,7 +123,7 @@ async fn check_successor(hands: &Hands, own: &str, fence: &Fence) -> Finding {
         }
     }
     Finding::Unserved(
-        "no cluster serves: this cluster and its successor forward requests to each other; run `seachange migrate switch` at the \
+        "no cluster serves: this cluster and its successor forward requests to each other; run `seachange migrate switch --from OTHER` at the \
          cluster that should serve"
             .to_owned(),
     )
@@ -149,7 +149,7 @@ async fn check_sources(hands: &Hands, catalog: &Catalog) -> Finding {
 
 fn not_taken_over(old: &str, new: &str) -> Finding {
     Finding::Unserved(format!(
-        "no cluster serves: cluster {old} has handed over to cluster {new}, which has not taken over; run `seachange migrate switch` \
+        "no cluster serves: cluster {old} has handed over to cluster {new}, which has not taken over; run `seachange migrate switch --from OTHER` \
          at cluster {new}"
     ))
 }
