@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use machine::codec::{Codec, Error, Reader};
-use machine::{GroupId, NodeId, Term};
+use machine::{GroupId, Index, NodeId, Term};
 use openraft::EntryPayload;
 use openraft::impls::{BasicNode, leader_id_std};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
@@ -227,10 +227,22 @@ pub fn term_probe(node: NodeId) -> Vec<u8> {
     encode_vote(&VoteRequest::new(Vote::new(0, node.0), None))
 }
 
-/// Returns the term in the response to a [`term_probe`].
-pub fn probed_term(response: &[u8]) -> Option<Term> {
-    let response = decode_vote_answer(response).ok()?;
-    Some(Term(response.vote.leader_id.term))
+/// A member's response to a [`term_probe`].
+pub struct Probed {
+    pub term: Term,
+    /// The leader of that term, if the member has accepted one.
+    pub leader: Option<NodeId>,
+    /// The last entry in the member's log.
+    pub last: Index,
+}
+
+pub fn probed(response: &[u8]) -> Option<Probed> {
+    let VoteResponse { vote, last_log_id, .. } = decode_vote_answer(response).ok()?;
+    Some(Probed {
+        term: Term(vote.leader_id.term),
+        leader: vote.committed.then_some(NodeId(vote.leader_id.voted_for)),
+        last: last_log_id.map(|id| from_log_id(&id).0).unwrap_or_default(),
+    })
 }
 
 pub fn encode_transfer(request: &TransferLeaderRequest<Types>) -> Vec<u8> {

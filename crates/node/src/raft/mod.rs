@@ -18,7 +18,7 @@ mod hostile;
 mod serve;
 mod succession;
 
-pub use codec::{decode_as_each, probed_term, term_probe};
+pub use codec::{Probed, decode_as_each, probed, term_probe};
 pub use group::{
     Group, GroupError, MemberView, Members, Parts, Proposal, View, entry_of, is_alive, lone_voter_record,
     machine_record, members_of, members_record,

@@ -34,6 +34,8 @@ struct Reports {
     held: Index,
     /// The current term of each member that responded.
     terms: BTreeMap<NodeId, Term>,
+    /// The latest term in which a member accepted this node as leader, and the last entry in that member's log.
+    led: Option<(Term, Index)>,
     /// The term of a leader that a quorum has confirmed without this node.
     confirmed: Option<Term>,
 }
@@ -57,6 +59,7 @@ pub async fn check(
     let mut members: Addresses = registered.chain(condition.notes().peers).collect();
     members.remove(&identity.node);
     let (last, last_term) = log.last().unwrap_or_default();
+    let saved_term = log.read_vote().map(|vote| vote.term).unwrap_or_default();
     let disk = &*environment.disk;
     let marker = condition.data().join(TERM_UNCERTAIN_FILE);
     let disk_error = |error: std::io::Error| format!("{}: {error}", marker.display());
@@ -65,7 +68,9 @@ pub async fn check(
         let mut warned = false;
         loop {
             reports.ask_members(environment, identity, &members).await;
-            let held = reports.held;
+            // Followers do not track their leader's log. But a leader saves its term before it leads.
+            let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
+            let held = forgotten.map_or(reports.held, |(_, index)| reports.held.max(index).max(last.next()));
             if held > last.max(condition.votes_from().unwrap_or_default()) {
                 warn!(%held, %last, "the data directory is an older copy; this node does not vote until its log has caught up");
                 // Both are saved before waiting, because the member that detected the copy may be down at the next start.
@@ -108,9 +113,13 @@ pub async fn check(
 impl Reports {
     async fn ask_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
         let asked = members.values().map(|address| report(environment, address, identity));
-        for (node, (held, term)) in members.keys().zip(join_all(asked).await) {
+        for (node, (held, probed)) in members.keys().zip(join_all(asked).await) {
             self.held = self.held.max(held.unwrap_or_default());
-            self.terms.extend(term.map(|term| (*node, term)));
+            let Some(probed) = probed else { continue };
+            self.terms.insert(*node, probed.term);
+            if probed.leader == Some(identity.node) {
+                self.led = self.led.max(Some((probed.term, probed.last)));
+            }
         }
     }
 
@@ -143,7 +152,11 @@ fn adopt_term(log: &Log, term: Term) -> Result<(), String> {
 }
 
 /// Returns the last entry that a member knows this node to have acknowledged, and that member's term.
-async fn report(environment: &Environment, address: &str, identity: &StoredIdentity) -> (Option<Index>, Option<Term>) {
+async fn report(
+    environment: &Environment,
+    address: &str,
+    identity: &StoredIdentity,
+) -> (Option<Index>, Option<raft::Probed>) {
     let held = async {
         // Release 0.1.0 does not know this request.
         if identity.level < Feature::Members.level() {
@@ -154,7 +167,7 @@ async fn report(environment: &Environment, address: &str, identity: &StoredIdent
     };
     let term = async {
         let probe = raft::term_probe(identity.node);
-        raft::probed_term(&call(environment, address, identity, Kind::PreVote, probe).await?)
+        raft::probed(&call(environment, address, identity, Kind::PreVote, probe).await?)
     };
     join(held, term).await
 }
@@ -189,7 +202,13 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId(5);
 
     /// Plays node 2, which knows that node 1 held `held`, and reports `term` if there is one. It leads in term 12.
-    async fn member(listener: Box<dyn Listener>, held: Index, term: Option<Term>, environment: Environment) {
+    async fn member(
+        listener: Box<dyn Listener>,
+        held: Index,
+        term: Option<Term>,
+        leader: NodeId,
+        environment: Environment,
+    ) {
         while let Ok((mut stream, _)) = listener.accept().await {
             environment.spawn("connection", async move {
                 read_hello(&mut stream).await.expect("a hello");
@@ -205,9 +224,9 @@ mod tests {
                 let request = frames::read(&mut stream).await.expect("read").expect("a request");
                 let (kind, body) = match (request.kind, term) {
                     (Kind::Held, _) => (Kind::Answer, held.to_bytes()),
-                    // A committed vote for node 2, not granted, and an empty log.
+                    // A committed vote for `leader`, not granted, and an empty log.
                     (Kind::PreVote, Some(term)) => {
-                        let vote = [term.to_bytes(), NodeId(2).to_bytes(), true.to_bytes()].concat();
+                        let vote = [term.to_bytes(), leader.to_bytes(), true.to_bytes()].concat();
                         let rest = [false.to_bytes(), Index(0).to_bytes(), Term(0).to_bytes()].concat();
                         (Kind::Answer, [vote, rest].concat())
                     }
@@ -226,7 +245,13 @@ mod tests {
     }
 
     /// Starts node 1 with an empty log and a vote in term 3. Returns whether it may start, its voting bar and its vote.
-    async fn start(level: u16, held: u64, term: Option<u64>) -> (bool, Option<Index>, (Term, Option<NodeId>)) {
+    async fn start(level: u16, held: u64, term: Option<u64>) -> Outcome {
+        start_under(NodeId(2), level, held, term).await
+    }
+
+    type Outcome = (bool, Option<Index>, (Term, Option<NodeId>));
+
+    async fn start_under(leader: NodeId, level: u16, held: u64, term: Option<u64>) -> Outcome {
         let environment = real::environment();
         let here = environment.network.bind("127.0.0.1:0").await.expect("a port");
         let other = environment.network.bind("127.0.0.1:0").await.expect("a port");
@@ -240,7 +265,7 @@ mod tests {
         };
         environment.spawn(
             "member",
-            member(other, Index(held), term.map(Term), environment.clone()),
+            member(other, Index(held), term.map(Term), leader, environment.clone()),
         );
         let catalog = Catalog {
             cluster: ClusterCatalog {
@@ -291,6 +316,13 @@ mod tests {
     async fn term_is_adopted_without_lost_entries() {
         assert_eq!(start(2, 0, Some(9)).await, (true, None, (Term(9), None)));
         assert_eq!(start(1, 100, Some(9)).await, (true, None, (Term(9), None)));
+    }
+
+    #[tokio::test]
+    async fn forgotten_leadership_reveals_copy() {
+        let forgotten = start_under(NodeId(1), 2, 0, Some(9)).await;
+        assert_eq!(forgotten, (true, Some(Index(1)), (Term(9), None)));
+        assert_eq!(start_under(NodeId(1), 2, 0, Some(3)).await.1, None);
     }
 
     #[tokio::test]
