@@ -8,6 +8,7 @@ use store::log;
 use tracing::{info, warn};
 
 use crate::calls::Proposed;
+use crate::condition::state_directory;
 use crate::condition::unusable;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::node::{Config, StartError};
@@ -43,6 +44,7 @@ pub async fn of(
     }
     if stored.is_none() {
         require_no_log(config, environment)?;
+        require_no_state(config, environment)?;
     }
     let nonce = stored.map_or_else(|| environment.chance.next_u64(), |stored| stored.nonce);
     let unfinished = |cluster| StoredIdentity {
@@ -93,6 +95,20 @@ fn require_no_log(config: &Config, environment: &Environment) -> Result<(), Star
             config.data.display()
         ))),
         Err(error) => Err(StartError::Store(error.to_string())),
+    }
+}
+
+/// A restore writes the state first and the identity last. Founding a cluster over that state would hide that it did not finish.
+fn require_no_state(config: &Config, environment: &Environment) -> Result<(), StartError> {
+    let state = state_directory(&config.data, 0);
+    match environment.disk.exists(&state) {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(StartError::Store(format!(
+            "{} contains state but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
+             then restore again or join a cluster",
+            config.data.display()
+        ))),
+        Err(error) => Err(StartError::Store(format!("{}: {error}", state.display()))),
     }
 }
 

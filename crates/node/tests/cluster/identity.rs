@@ -135,6 +135,15 @@ async fn a_log_without_an_identity_is_refused_and_left_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn interrupted_restore_does_not_start() {
+    let world = World::new();
+    std::fs::create_dir_all(world.data("a").join("state")).expect("a directory");
+    let text = refusal(&world, "a").await;
+    assert!(text.contains("restore"), "{text}");
+    assert!(!world.data("a").join(IDENTITY_FILE).exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_first_start_that_was_cut_off_is_begun_again() {
     let world = World::new();
     let disk = &*world.environment.disk;
