@@ -94,7 +94,13 @@ impl Peers {
         let catalog = self.published.catalog();
         let known = catalog.cluster.nodes.get(&hello.node);
         let known = known.filter(|_| hello.cluster == self.cluster)?;
-        self.is_not_of((&known.name, &hello.peer_address), names)
+        // A node that is starting or fetching a snapshot sends no address.
+        let address = if hello.peer_address.is_empty() {
+            &known.peer_address
+        } else {
+            &hello.peer_address
+        };
+        self.is_not_of((&known.name, address), names)
     }
 
     /// Why it is not that of the node with this name and peer address: a node's has its name, or its host and no member's name.
@@ -286,4 +292,37 @@ pub async fn connect(
         .await
         .map_err(|_| slow("answer the hello"))??;
     Ok((stream, welcome))
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{Catalog, Node};
+
+    use super::*;
+    use crate::published::Facts;
+
+    #[tokio::test]
+    async fn host_certificate_matches_registered_address() {
+        let environment = environment::real::environment();
+        let member = Node {
+            nonce: 1,
+            name: "b".into(),
+            peer_address: "b.example:7071".into(),
+            http_address: String::new(),
+            level_max: LEVEL_MAX,
+            binary: String::new(),
+        };
+        let mut catalog = Catalog::default();
+        catalog.cluster.nodes.insert(NodeId(2), member);
+        let published = Arc::new(Published::default());
+        published.publish(Facts {
+            catalog: catalog.into(),
+            ..Facts::default()
+        });
+        let measures = Arc::new(Measures::new(NodeId(1), environment.clock.clone()));
+        let peers = Peers::new(environment, ClusterId(7), "a.example:7071".into(), published, measures);
+        let hello = crate::upkeep::hello(ClusterId(7), NodeId(2));
+        assert_eq!(peers.is_another(&hello, &["b.example".into()]), None);
+        assert!(peers.is_another(&hello, &["c.example".into()]).is_some());
+    }
 }
