@@ -35,7 +35,7 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Starts `count` nodes of the binary at `program`, each in a directory of its own, and waits until all vote and are ready.
+    /// Starts `count` nodes of the binary at `program`, each in a separate directory, and waits until all vote and are ready.
     ///
     /// # Errors
     /// A node did not start, or did not join in time; the error holds the end of its log.

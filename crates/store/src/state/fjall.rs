@@ -193,7 +193,7 @@ fn open_rows(database: &Database, directory: &Path) -> fjall::Result<Keyspace> {
                     .staleness_threshold(FJALL_APART_STALE),
             ))
     })?;
-    // fjall syncs neither the names of its keyspace directories nor that of its own.
+    // fjall does not sync the directory entries of the database or of its keyspaces.
     if is_new {
         durable::sync_tree(&RealDisk, directory)?;
     }
