@@ -5,6 +5,7 @@
 mod errors;
 mod files;
 mod recover;
+mod stall;
 mod watch;
 
 use std::fs::File;
@@ -128,7 +129,8 @@ impl FjallBackend {
         files.finish()
     }
 
-    /// The store syncs files of large rows, and leaves it to the file system whether that holds for their names, too.
+    /// Syncs the directory of the blob files. fjall syncs each file but not its directory entry, and has no hook to do so before
+    /// a flush or a compaction publishes it. If a file system loses such an entry, the store is reported as damaged.
     fn sync_large_rows(&self) -> fjall::Result<()> {
         let synced = File::open(self.rows.path().join(files::LARGE_ROWS)).and_then(|folder| folder.sync_all());
         match synced {
@@ -152,6 +154,7 @@ impl FjallBackend {
                 None => writes.remove(&self.rows, &*key),
             }
         }
+        stall::wait_for_capacity(&self.database, &self.rows)?;
         writes.commit()
     }
 }
@@ -381,6 +384,19 @@ impl View for FjallView {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lost_blob_file_is_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        backend.rows.insert("key", vec![7; FJALL_APART_BYTES as usize]).unwrap();
+        backend.rows.rotate_memtable_and_wait().unwrap();
+        let mut blobs = std::fs::read_dir(backend.rows.path().join(files::LARGE_ROWS)).unwrap();
+        drop(backend);
+        std::fs::remove_file(blobs.next().unwrap().unwrap().path()).unwrap();
+        let error = FjallBackend::open(directory.path(), FjallOptions::default()).err();
+        assert!(matches!(error, Some(Error::Damaged { .. })), "{error:?}");
+    }
 
     #[test]
     fn poisoned_store_rejects_ingestion() {
