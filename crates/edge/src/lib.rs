@@ -4,6 +4,7 @@
 //! API's types and turns the ones into the others. It never decides what a command means, never touches the log, the
 //! state or a disk, and does not know what stands behind the cluster it speaks to: a node, or a test.
 
+mod access_cutover;
 mod broker;
 mod codes;
 mod connection;

@@ -33,6 +33,7 @@ pub(crate) use connection::serve;
 
 use self::coordinator::Coordinator;
 use self::packer::Packer;
+use crate::access_cutover;
 use crate::entrance::Doorkeeper;
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::stop::Stop;
@@ -124,7 +125,8 @@ impl Broker {
 
     /// Brings an entry into the log, at this node or at the `leader`. Clients retry on each of the errors.
     async fn propose(&self, body: Body, leader: NodeId) -> Result<Decision, Refusal> {
-        let proposed = async {
+        let is_guarded = access_cutover::applies_to(&body);
+        let proposal = async {
             if leader == self.node {
                 return self.cluster.propose(body).await;
             }
@@ -132,6 +134,12 @@ impl Broker {
             // Whoever asks next is to see it here. It is done either way.
             let _ = self.fresh().await;
             Ok(decision)
+        };
+        let proposed = async {
+            match is_guarded {
+                true => access_cutover::guard(&self.environment, &*self.cluster, proposal).await,
+                false => proposal.await,
+            }
         };
         let proposed = timeout(&self.environment, self.limits.request_time_max, proposed).await;
         proposed.map_err(|_| Code::REQUEST_TIMED_OUT)?.map_err(|error| {

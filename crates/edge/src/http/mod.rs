@@ -2,7 +2,6 @@
 //! details.
 
 mod access;
-mod access_cutover;
 mod apps;
 mod batch;
 mod blobs;
@@ -87,6 +86,7 @@ use machine::{
 use serde::Serialize;
 
 use self::json::{parse, parse_or_nothing};
+use crate::access_cutover;
 use crate::codes::{self, Refusal};
 use crate::edge::{EdgeOptions, ModuleCheck, ProgramCheck};
 use crate::entrance::Doorkeeper;
@@ -184,10 +184,11 @@ impl Api {
         // A node that has just started knows only later what the log has a place for.
         let propose = || async {
             let body = work.request.asked(body.clone(), &self.cluster.catalog());
-            if matches!(body.bare(), Body::ChangeAccess(_)) && !work.request.is_meant_here {
-                return access_cutover::propose(self, &work, &body).await;
+            let proposal = self.router.propose(&work, &body);
+            match access_cutover::applies_to(&body) && !work.request.is_meant_here {
+                true => access_cutover::guard(&self.environment, &*self.cluster, proposal).await,
+                false => proposal.await,
             }
-            self.router.propose(&work, &body).await
         };
         let routed = self.router.route(&work, propose).await?;
         match routed {

@@ -227,7 +227,7 @@ impl Fake {
         }
     }
 
-    async fn until(&self, done: impl Fn(&State) -> bool) {
+    pub async fn until(&self, done: impl Fn(&State) -> bool) {
         loop {
             let notified = self.changed.notified();
             futures::pin_mut!(notified);

@@ -2,6 +2,7 @@
 
 mod access;
 mod batch;
+mod broker;
 mod browser;
 mod changes;
 mod collections;
