@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use client::wire::frames::FromClient;
 use client::{Client, Options};
 use edge::limits::PASSED_MAX;
 use machine::{
@@ -11,6 +12,7 @@ use machine::{
 use serde_json::json;
 
 use crate::fake::Fake;
+use crate::framer::{Framer, submit};
 use crate::{Served, serve};
 
 fn fence(successor: &Served) -> Fence {
@@ -113,6 +115,24 @@ async fn a_client_of_the_old_cluster_goes_on_at_the_new_one() {
         ),
         (1, 1)
     );
+}
+
+#[tokio::test]
+async fn reverted_handover_does_not_forward_connection() {
+    for is_reverted in [false, true] {
+        let (old, new) = both().await;
+        let (mut framer, _) = Framer::connect(&old.browser).await;
+        if is_reverted {
+            old.fake.change_with(|state| {
+                let mut reverted = state.catalog.clone();
+                reverted.cluster.service.serving = Serving::Here;
+                state.caught_up = Some(reverted);
+            });
+        }
+        framer.send(&[(1, FromClient::Submit(submit("transfer", "{}")))]).await;
+        assert_eq!(framer.next().await.is_none(), is_reverted, "the connection is closed");
+        assert_eq!(new.fake.state.lock().requests.is_empty(), is_reverted);
+    }
 }
 
 /// The id of every fake cluster, unless a test changes it.
