@@ -225,9 +225,7 @@ impl View {
                 .flat_map(|status| status.troubles.clone())
                 .collect(),
         };
-        let voters = || view.members.iter().filter(|member| member.voter);
-        let majority = voters().count() / 2 + 1;
-        view.may_fail = voters().filter(|member| member.reachable).count().checked_sub(majority);
+        view.may_fail = view.fault_tolerance();
         view.wrongs = view.find_wrongs();
         view.ok = view.wrongs.is_empty();
         view
@@ -248,9 +246,22 @@ impl View {
             };
             member.not_ready = reason.filter(|_| member.reachable);
         }
+        self.may_fail = self.fault_tolerance();
         self.wrongs = self.find_wrongs();
         self.ok = self.wrongs.is_empty();
         self
+    }
+
+    /// Returns how many more voters may fail, or `None` if fewer than a majority are reachable.
+    ///
+    /// Only ready voters count. A rebuilt voter is reachable but cannot vote yet, and the reason that it reports may be another
+    /// one, such as its lag.
+    fn fault_tolerance(&self) -> Option<usize> {
+        let voters = || self.members.iter().filter(|member| member.voter);
+        let reachable = || voters().filter(|member| member.reachable);
+        let majority = voters().count() / 2 + 1;
+        let ready = reachable().filter(|member| member.not_ready.is_none()).count();
+        (reachable().count() >= majority).then(|| ready.saturating_sub(majority))
     }
 
     fn find_wrongs(&self) -> Vec<String> {
@@ -600,6 +611,18 @@ pub(super) mod tests {
         let view = view().confirmed_by(&[well.clone(), well, behind]);
         assert_eq!(view.leader, Some(1));
         assert_eq!(view.wrongs, ["node n3 is not ready: the node is 20,000 entries behind"]);
+    }
+
+    #[test]
+    fn unready_voter_adds_no_fault_tolerance() {
+        let answers = [1, 2, 3].map(|node| Ok(status(node)));
+        let may_fail = |unready: u64| {
+            let reason = |node| (node <= unready).then_some("the node does not vote yet");
+            let checks = [1, 2, 3].map(|node| health(reason(node), Some(true)));
+            let view = View::of(&status(1), &answers, Vec::new(), Vec::new());
+            view.confirmed_by(&checks).may_fail
+        };
+        assert_eq!([0, 1, 2].map(may_fail), [Some(1), Some(0), Some(0)]);
     }
 
     #[test]
