@@ -230,11 +230,13 @@ impl Node {
             endings: self.endings.lock().take(),
         };
         let raft = async {
-            while self.handle.group.view().stopped.is_none() {
-                self.environment.sleep(Duration::from_millis(200)).await;
-            }
-            let stopped = self.handle.group.view().stopped;
-            self.condition.broken(stopped.unwrap_or_default());
+            let failure = loop {
+                match self.handle.group.failure() {
+                    Some(failure) => break failure,
+                    None => self.environment.sleep(Duration::from_millis(200)).await,
+                }
+            };
+            self.condition.broken(failure);
             std::future::pending::<()>().await;
         };
         let ending = async {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use machine::{Index, NodeId, Role, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
@@ -124,8 +125,6 @@ pub struct View {
     pub joint: bool,
     /// The entry that made them the members.
     pub members_at: Index,
-    /// Set when the Raft crate stopped for good.
-    pub stopped: Option<String>,
 }
 
 impl Group {
@@ -318,7 +317,19 @@ impl Group {
                 .as_ref()
                 .map(|id| to_index(id.index))
                 .unwrap_or_default(),
-            stopped: metrics.running_state.err().map(|error| error.to_string()),
+        }
+    }
+
+    /// Returns the reason why the Raft core has stopped permanently, if it has.
+    pub fn failure(&self) -> Option<String> {
+        // A core that panics publishes no error, and only closes its channels. One that fails publishes its error first.
+        let has_ended = self.watch().changed().now_or_never() == Some(false);
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(error) => Some(format!("the Raft core stopped: {error}")),
+            Ok(()) => has_ended.then(|| {
+                "the Raft core panicked. This is a bug: report the panic in the node's log, and restart the node"
+                    .to_owned()
+            }),
         }
     }
 

@@ -17,6 +17,7 @@ mod recovery;
 mod replay;
 mod safeguards;
 mod snapshots;
+mod tasks;
 mod timers;
 mod who_leads;
 mod world;

@@ -1,0 +1,152 @@
+//! Nodes whose background tasks are delayed or panic.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use environment::{BoxFuture, Tasks, enter, timeout};
+use machine::codec::Codec;
+use machine::{Body, Catalog, Entry, Index, Role, Status};
+use node::Ending;
+
+use crate::world::{Member, PATIENCE, World, stop};
+
+/// A task spawner that a test controls.
+struct Controlled {
+    real: Arc<dyn Tasks>,
+    /// Names of the tasks that start only when the test releases them.
+    delayed_names: Mutex<Vec<&'static str>>,
+    delayed: Mutex<Vec<(&'static str, BoxFuture<'static, ()>)>>,
+    /// Whether openraft's tasks panic at their next poll.
+    raft_panics: Arc<AtomicBool>,
+}
+
+impl Controlled {
+    fn install(world: &mut World) -> Arc<Controlled> {
+        let tasks = Arc::new(Controlled {
+            real: world.environment.tasks.clone(),
+            delayed_names: Mutex::default(),
+            delayed: Mutex::default(),
+            raft_panics: Arc::default(),
+        });
+        world.environment.tasks = tasks.clone();
+        tasks
+    }
+
+    /// Delays the tasks with these names from now on, and drops those that were delayed before.
+    fn delay(&self, names: &[&'static str]) {
+        *self.delayed_names.lock().unwrap() = names.to_vec();
+        self.delayed.lock().unwrap().clear();
+    }
+
+    fn is_delayed(&self, name: &str) -> bool {
+        self.delayed_names.lock().unwrap().contains(&name)
+    }
+
+    /// Starts a delayed task, and returns a counter of its polls.
+    fn release(&self, name: &'static str) -> Arc<AtomicUsize> {
+        let mut delayed = self.delayed.lock().unwrap();
+        let position = delayed.iter().position(|task| task.0 == name).expect("a delayed task");
+        let (_, mut task) = delayed.remove(position);
+        let polls = Arc::new(AtomicUsize::new(0));
+        let counter = polls.clone();
+        let counted = poll_fn(move |context| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            task.as_mut().poll(context)
+        });
+        self.real.spawn_worker(name, Box::pin(counted));
+        polls
+    }
+}
+
+impl Tasks for Controlled {
+    fn spawn(&self, name: &'static str, mut task: BoxFuture<'static, ()>) {
+        if self.is_delayed(name) {
+            return self.delayed.lock().unwrap().push((name, task));
+        }
+        let panics = self.raft_panics.clone();
+        let task = poll_fn(move |context| {
+            assert!(name != "raft" || !panics.load(Ordering::Relaxed), "an injected panic");
+            task.as_mut().poll(context)
+        });
+        self.real.spawn(name, Box::pin(task));
+    }
+
+    fn spawn_worker(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        match self.is_delayed(name) {
+            true => self.delayed.lock().unwrap().push((name, task)),
+            false => self.real.spawn_worker(name, task),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raft_panic_stops_the_node() {
+    let mut world = World::new();
+    let tasks = Controlled::install(&mut world);
+    // openraft spawns its core in the entered environment.
+    let mut start = pin!(world.start("a", &[1], None));
+    let a = poll_fn(|context| enter(&world.environment, || start.as_mut().poll(context))).await;
+    world.voters(&a, 1).await;
+    tasks.raft_panics.store(true, Ordering::Relaxed);
+    // The request wakes the core.
+    let _ = timeout(&world.environment, PATIENCE, a.cluster.read_index()).await;
+    let ending = timeout(&world.environment, PATIENCE, a.node.ended()).await;
+    assert!(matches!(ending, Ok(Ending::Stop(_))), "{ending:?}");
+    stop(a).await;
+}
+
+/// Returns whether the log contains a matching entry after index `after`.
+fn has_entry(member: &Member, after: Index, matches: fn(&Body) -> bool) -> bool {
+    let log = member.node.log();
+    let (last, _) = log.last().unwrap();
+    let records = log.read(after.next(), last.next(), 1 << 20).unwrap();
+    let mut entries = records
+        .iter()
+        .filter_map(|record| Entry::from_bytes(&record.payload).ok());
+    entries.any(|entry| matches(&entry.body))
+}
+
+/// Checks that `task` proposes its entry only after the restarted leader has applied its log.
+async fn assert_waits_for_replay(task: &'static str, is_its_entry: fn(&Body) -> bool) {
+    /// Enough polls for the task to complete a full iteration.
+    const POLLS: usize = 5;
+    let mut world = World::new();
+    let tasks = Controlled::install(&mut world);
+    // After the restart the node has both a readiness report and a new address to propose.
+    tasks.delay(&["modules"]);
+    let a = world.start("a", &[1], None).await;
+    world.voters(&a, 1).await;
+    let has_begun = |_: &Status, catalog: &Catalog| !catalog.cluster.nodes.is_empty();
+    world.until(&a, "the genesis entry", has_begun).await;
+    world.plan(&[&a], 1).await;
+    let before = a.cluster.status().applied;
+    stop(a).await;
+    world.moves("a");
+
+    tasks.delay(&["applier", task]);
+    let a = world.start("a", &[1], None).await;
+    world
+        .until(&a, "the election", |status, _| status.role == Role::Leader)
+        .await;
+    let polls = tasks.release(task);
+    let proposed = || has_entry(&a, before, is_its_entry);
+    let has_run = |_: &Status, _: &Catalog| proposed() || polls.load(Ordering::Relaxed) >= POLLS;
+    world.until(&a, "the task's iterations", has_run).await;
+    let proposed_early = proposed();
+    tasks.release("applier");
+    world.until(&a, "the task's entry", |_, _| proposed()).await;
+    stop(a).await;
+    assert!(!proposed_early, "{task} proposed an entry during replay");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaying_leader_does_not_register() {
+    assert_waits_for_replay("announce", |body| matches!(body, Body::RegisterNode(_))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaying_leader_does_not_report_modules() {
+    assert_waits_for_replay("modules", |body| matches!(body, Body::NodeReady(_))).await;
+}
