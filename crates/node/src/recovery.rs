@@ -108,8 +108,10 @@ impl Site {
         self.machine.catalog()
     }
 
+    /// Returns the last entry, ignoring the record of an interrupted recovery.
     fn last(&self) -> Result<(Index, Term), String> {
-        self.log.last().ok_or_else(|| "its log is empty".to_owned())
+        let last = interrupted_after(&self.log, self.identity.node)?.or_else(|| self.log.last());
+        last.ok_or_else(|| "its log is empty".to_owned())
     }
 
     /// The members as of the last entry, and what the catalog says of them: that counts for the Raft group, applied or not.
@@ -203,6 +205,35 @@ pub fn is_fresh(log: &Log) -> bool {
     entry.is_some_and(|entry| matches!(entry.body, Body::Recover(_)))
 }
 
+/// Returns the last entry before an interrupted recovery of `node`, if the log ends with one.
+///
+/// A recovery appends a membership record and a `Recover` entry in one write. Each is a frame with its own checksum, so a power
+/// loss can keep only the first. The node would then be the only voter without starting a new epoch.
+///
+/// # Errors
+/// The last record cannot be read.
+pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)>, String> {
+    let Some((last, term)) = log.last() else {
+        return Ok(None);
+    };
+    // An elected leader begins its term with a blank entry, so only a recovery begins one with a membership record.
+    let previous = Index(last.0.saturating_sub(1));
+    let Some(previous_term) = log.term_at(previous).filter(|previous_term| *previous_term < term) else {
+        return Ok(None);
+    };
+    // A node that received the record from a leader, such as the survivor after a rebuild, has a vote in a later term.
+    if log.read_vote().is_none_or(|vote| vote.term != term) {
+        return Ok(None);
+    }
+    let records = log.read(last, last.next(), RECOVERY_READ_BYTES);
+    let members = records
+        .map_err(|error| error.to_string())?
+        .pop()
+        .and_then(raft::members_of);
+    let is_only_voter = members.is_some_and(|members| members.voters == [BTreeSet::from([node])]);
+    Ok(is_only_voter.then_some((previous, previous_term)))
+}
+
 async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
     if site.identity.node != how.survivor {
         return Err(format!(
@@ -230,6 +261,10 @@ async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Reco
         body: Body::Recover(how),
     };
     let said = raft::machine_record((at.next(), term), said.to_bytes().into()).ok_or("its log is empty")?;
+    // The record of an interrupted recovery is recognized by the saved vote, so it must be removed before that changes.
+    if site.log.last() != Some(last) {
+        wait_for(|done| site.log.truncate_after(Some(last.0), done)).await?;
+    }
     // First: a term in which entries were written is never to be voted in again.
     let vote = Vote {
         term,

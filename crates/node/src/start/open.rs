@@ -192,6 +192,7 @@ async fn settle(
     identity: &StoredIdentity,
     (condition, parts): (&Condition, &Parts),
 ) -> Result<(), StartError> {
+    require_complete_recovery(config, &parts.log, identity)?;
     let catalog = parts.held.machine.catalog();
     let registered = catalog.cluster.nodes.get(&identity.node);
     let registered = registered.map(|node| node.peer_address.clone());
@@ -201,6 +202,17 @@ async fn settle(
     }
     let checked = memory::check(environment, listener, identity, (catalog, &parts.log), condition).await;
     checked.map_err(StartError::Store)
+}
+
+fn require_complete_recovery(config: &Config, log: &Log, identity: &StoredIdentity) -> Result<(), StartError> {
+    match recovery::interrupted_after(log, identity.node).map_err(StartError::Store)? {
+        None => Ok(()),
+        Some(_) => Err(StartError::Store(format!(
+            "cannot start on {}: `seachange recover apply` was interrupted before it recorded the new epoch. Run that command \
+             again with the same plan",
+            config.data.display()
+        ))),
+    }
 }
 
 /// A node that comes back at another address may be a copy of one that still runs.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use environment::timeout;
 use machine::{Index, NodeId, Recover};
-use node::{Ending, Survivor};
+use node::{Ending, StartError, Survivor};
+use store::log::{Identity, Log};
 use store::state::{Backend, Error, FjallBackend, FjallOptions};
 
 use crate::world::{PATIENCE, World, stop};
@@ -90,4 +91,56 @@ async fn two_of_five_go_on_and_a_lost_one_that_comes_back_ends() {
     for member in [a, b, f] {
         stop(member).await;
     }
+}
+
+/// Removes the last record from a stopped node's log, as a torn write does.
+async fn drop_last_record(world: &World, name: &str, survivor: &Survivor) {
+    let (cluster, node) = (survivor.cluster, survivor.node);
+    let directory = world.data(name).join("log");
+    let opened = Log::open(&world.environment, &directory, Identity { cluster, node }, world.log);
+    let log = opened.unwrap().log;
+    let (last, _) = log.last().unwrap();
+    log.truncate_after(Some(Index(last.0 - 1)), Box::new(Result::unwrap));
+    log.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_recovery_must_be_repeated() {
+    let world = World::new();
+    let a = world.start("a", &[1], None).await;
+    let b = world.start("b", &[1], Some(&a.peer)).await;
+    world.voters(&a, 2).await;
+    let lost = b.cluster.status().node;
+    stop(b).await;
+    stop(a).await;
+    let (survivor, data) = (collect(&world, "a").await, world.data("a"));
+    let recover = || {
+        let how = Recover {
+            survivor: survivor.node,
+            dead: [lost].into(),
+            held: survivor.last.0,
+            committed: survivor.committed,
+            reason: "a fire".into(),
+        };
+        node::recover(
+            &world.environment,
+            backend,
+            &data,
+            (survivor.cluster, survivor.last),
+            how,
+        )
+    };
+    let first = recover().await.unwrap();
+    drop_last_record(&world, "a", &survivor).await;
+
+    let refused = world.try_start("a", &[1], None).await.err();
+    assert!(matches!(refused, Some(StartError::Store(_))), "{refused:?}");
+    assert_eq!(collect(&world, "a").await, survivor);
+    assert_eq!(recover().await, Ok(first));
+    let a = world.start("a", &[1], None).await;
+    world
+        .until(&a, "the new epoch", |_, catalog| catalog.epoch() == 2)
+        .await;
+    assert_eq!(a.cluster.catalog().voters, [survivor.node].into());
+    stop(a).await;
 }
