@@ -19,10 +19,6 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run(hands: Hands) {
     let mut seen = Index::default();
     while hands.news(&mut seen).await {
-        if !hands.group.is_leader() || hands.published.facts().parked.is_some() {
-            hands.followers.forget();
-            continue;
-        }
         let view = hands.group.view();
         let now = hands.environment.clock.now();
         let near = hands.followers.look(&view.members, &hands.log, view.last, now);
