@@ -13,6 +13,8 @@ mod leader;
 mod leadership;
 mod members;
 mod migrations;
+#[cfg(test)]
+mod mock_cluster;
 mod modules;
 mod rehearsals;
 mod security;

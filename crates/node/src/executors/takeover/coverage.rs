@@ -91,3 +91,51 @@ fn comes(catalog: &Catalog, cluster: ClusterId, application: &str, table: &str) 
         plan.follow && plan.application == application && plan.tables.iter().any(|spec| spec.from == table)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use machine::{PlanTakeover, Serving};
+
+    use super::*;
+    use crate::executors::mock_cluster;
+
+    /// Checks the coverage of a cluster that responds to `stale_path` from an earlier index.
+    async fn check(stale_path: &'static str) -> Result<Option<String>, Error> {
+        let there = mock_cluster::serve(move |path| {
+            let index = if path == stale_path { 8 } else { 9 };
+            let fields = match path {
+                "/v1/streams" => r#""streams":[{"name":"0.orders","start":0,"end":0,"bytes":0,"segments":0}]"#,
+                "/v1/apps" => r#""apps":[{"name":"documents","in_force":1,"versions":[],"history":[]}]"#,
+                "/v1/topics" => r#""topics":[]"#,
+                _ => r#""application":"documents","version":1,"tables":[]"#,
+            };
+            format!(r#"{{"index":{index},{fields}}}"#)
+        });
+        let takeover = Takeover {
+            plan: PlanTakeover {
+                from: Vec::new(),
+                cluster: ClusterId(2),
+                hold_ms: 1,
+                left_behind: Vec::new(),
+            },
+            fence: None,
+            last: Default::default(),
+            carried: false,
+            giving_up: None,
+            decided: false,
+            cleared: false,
+            before: Serving::Here,
+            predecessors: Default::default(),
+        };
+        missing(&Catalog::default(), &takeover, &there.await).await
+    }
+
+    #[tokio::test]
+    async fn stale_remote_catalog_is_rejected() {
+        assert_eq!(check("none").await.unwrap(), None);
+        for path in ["/v1/apps", "/v1/apps/documents/tables", "/v1/topics"] {
+            let checked = check(path).await;
+            assert!(matches!(checked, Err(Error::Unavailable(_))), "{path}: {checked:?}");
+        }
+    }
+}
