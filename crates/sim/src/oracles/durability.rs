@@ -70,8 +70,11 @@ impl Durability {
         match message {
             Message::Append => Ok(()),
             Message::VoteGranted { term, candidate } => {
-                let (stored_term, stored_for) = self.log(sender).vote;
-                if stored_term > term || (stored_term, stored_for) == (term, candidate) {
+                let log = self.log(sender);
+                let (stored_term, stored_for) = log.vote;
+                // The term's elected leader may replace the vote while the response waits to be sent. The node then grants
+                // no other vote in that term.
+                if stored_term > term || (stored_term == term && (stored_for == candidate || log.vote_is_committed)) {
                     return Ok(());
                 }
                 let what = format!(

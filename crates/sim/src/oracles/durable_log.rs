@@ -36,6 +36,8 @@ pub struct DurableLog {
     pub node: Option<NodeId>,
     /// The term and the candidate of the vote.
     pub vote: (Term, NodeId),
+    /// Whether that candidate is known to have won the election.
+    pub vote_is_committed: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -113,6 +115,7 @@ impl DurableLog {
         self.node = newest.map(|slot| NodeId(u64_at(slot, 24)));
         let vote = newest.map(|slot| (Term(u64_at(slot, 40)), NodeId(u64_at(slot, 48))));
         self.vote = vote.unwrap_or_default();
+        self.vote_is_committed = newest.is_some_and(|slot| slot[57] != 0);
     }
 
     /// Moves to the next segment, unless it is unused or frames are missing before it.

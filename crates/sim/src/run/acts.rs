@@ -259,7 +259,7 @@ impl Run {
         })
     }
 
-    fn decide(&self, application: &str, step: Step) -> Option<()> {
+    pub(super) fn decide(&self, application: &str, step: Step) -> Option<()> {
         let (operator, application) = (self.operator.clone(), application.to_owned());
         self.operate(async move { operator.step(&application, step).await })
     }

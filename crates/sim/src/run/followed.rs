@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
-use machine::{Cluster, Consistency, Feature, Read, ReadError, ReadValue};
+use machine::{Cluster, Consistency, Feature, Read, ReadError, ReadValue, Version};
 
 use super::rest::REST_MAX;
 use super::{FOLLOWER, Run, outsider};
 use crate::follower::{self, Copied, FOLLOWED, balance};
+use crate::operator::Step;
 use crate::oracles::watch::Finding;
 use crate::world::{Dice, SECOND};
+
+/// The ledger version that deliberately traps.
+const BROKEN_LEDGER: Version = Version(3);
 
 impl Run {
     /// Somebody begins to follow the ledger's accounts, unless somebody does already.
@@ -37,24 +41,45 @@ impl Run {
         let end = self.world.now() + REST_MAX;
         loop {
             let there = self.accounts()?;
-            if *copied.lock() == there {
+            if there.as_ref().is_ok_and(|there| *copied.lock() == *there) {
                 return Ok(());
             }
             if self.world.now() >= end {
-                let what = format!("{:?} was copied, and {there:?} is there", copied.lock());
+                let what = match there {
+                    Ok(there) => format!("the copy is {:?}, but the table is {there:?}", copied.lock()),
+                    Err(error) => format!("the table cannot be read: {error}"),
+                };
                 return Err(("followers have what is there", what));
+            }
+            if there.is_err() {
+                self.revert_broken_ledger();
             }
             self.advance(self.world.now() + SECOND)?;
         }
     }
 
-    fn accounts(&mut self) -> Result<Copied, Finding> {
+    /// Reverts the ledger version that traps on some rows. It is still active if a fault delayed the upgrade until after the
+    /// script's revert.
+    fn revert_broken_ledger(&self) {
+        let (application, _) = FOLLOWED;
+        let catalog = self.any_cluster().map(|cluster| cluster.catalog());
+        let active = catalog.and_then(|catalog| Some(catalog.in_force(application)?.manifest.version));
+        if active == Some(BROKEN_LEDGER) {
+            self.decide(application, Step::Revert);
+        }
+    }
+
+    /// Reads the table, or returns why it cannot be read now.
+    fn accounts(&mut self) -> Result<Result<Copied, String>, Finding> {
         let Some(cluster) = self.any_cluster() else {
-            return Ok(Copied::new());
+            return Ok(Err("no node is running".to_owned()));
         };
-        let read = self.ask(REST_MAX, balances(cluster, Consistency::Linearizable))?;
-        // It is asked again.
-        Ok(read.and_then(Result::ok).unwrap_or_default())
+        Ok(
+            match self.ask(REST_MAX, balances(cluster, Consistency::Linearizable))? {
+                Some(read) => read.map_err(|error| error.to_string()),
+                None => Err("the read timed out".to_owned()),
+            },
+        )
     }
 }
 
