@@ -18,10 +18,14 @@ pub fn app(name: &str) -> PathBuf {
 /// A cluster of the binary.
 pub async fn cluster(nodes: usize) -> (LocalCluster, Environment) {
     let environment = environment::real::environment();
-    let cluster = LocalCluster::start(program(), nodes, environment.clone())
-        .await
-        .unwrap();
-    (cluster, environment)
+    (start_cluster(program(), nodes, &[], &environment).await, environment)
+}
+
+/// Starts a cluster with the smallest log segments. A node writes a whole segment in advance and reads it at every start.
+pub async fn start_cluster(program: &Path, nodes: usize, flags: &[&str], environment: &Environment) -> LocalCluster {
+    let flags = [flags, &["--log-segment-bytes", "8388608"]].concat();
+    let started = LocalCluster::start_with(program, nodes, &flags, environment.clone());
+    started.await.unwrap()
 }
 
 /// The command line, told where a cluster is.

@@ -8,7 +8,7 @@ use seachange::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
-use crate::binary::{CommandLine, program};
+use crate::binary::{CommandLine, program, start_cluster};
 use crate::signed::{Certificates, Signed};
 
 async fn is_welcomed(environment: Environment, cluster: &LocalCluster) -> bool {
@@ -84,9 +84,7 @@ async fn of_an_organisations_certificates_only_those_that_are_named_are_nodes() 
         .map(String::as_str)
         .chain(["--peer-names", "other, *.sea.example"])
         .collect();
-    let cluster = LocalCluster::start_with(program(), 2, &flags, certificates.environment(None))
-        .await
-        .unwrap();
+    let cluster = start_cluster(program(), 2, &flags, &certificates.environment(None)).await;
     assert!(is_welcomed(certificates.environment(Some("node")), &cluster).await);
     assert!(!is_welcomed(certificates.environment(Some("wiki")), &cluster).await);
 

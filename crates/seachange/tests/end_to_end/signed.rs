@@ -6,7 +6,7 @@ use credentials::{Files, Keeper, Plaintext, SecureNetwork};
 use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 
-use crate::binary::{CommandLine, Given, program, run};
+use crate::binary::{CommandLine, Given, program, run, start_cluster};
 
 /// Certificates of an authority, in a directory of their own.
 pub struct Certificates(tempfile::TempDir);
@@ -58,9 +58,7 @@ impl Certificates {
     pub async fn cluster(&self, nodes: usize, more: &[&str]) -> LocalCluster {
         let flags = self.flags();
         let flags: Vec<&str> = flags.iter().map(String::as_str).chain(more.iter().copied()).collect();
-        LocalCluster::start_with(program(), nodes, &flags, self.environment(None))
-            .await
-            .unwrap()
+        start_cluster(program(), nodes, &flags, &self.environment(None)).await
     }
 
     /// Makes the first administrator of a cluster, with the data directory of one of its nodes.

@@ -13,15 +13,13 @@ use machine::{Offset, TimeMs};
 use seachange::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::binary::{CommandLine, program};
+use crate::binary::{CommandLine, program, start_cluster};
 
 const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];
 
 /// A cluster with a topic `t` that keeps everything, and a connection to its leader.
 async fn start(nodes: usize) -> (LocalCluster, CommandLine, Connection) {
-    let cluster = LocalCluster::start_with(program(), nodes, &PORT, environment::real::environment())
-        .await
-        .unwrap();
+    let cluster = start_cluster(program(), nodes, &PORT, &environment::real::environment()).await;
     let line = CommandLine::of(&cluster);
     line.ok(&[
         "topic",

@@ -1,10 +1,9 @@
 //! The command line of each release with a node of this version, and the other way round.
 
-use seachange::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use super::{Release, V0_1_0, V0_2_0, ok};
-use crate::binary::{app, program};
+use crate::binary::{app, program, start_cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn command_lines_interoperate_with_0_1_0() {
@@ -24,7 +23,7 @@ async fn check(release: Release) {
     );
     for (node, client) in [(program(), &*old), (&*old, program())] {
         let environment = environment::real::environment();
-        let cluster = LocalCluster::start(node, 1, environment).await.unwrap();
+        let cluster = start_cluster(node, 1, &[], &environment).await;
         let gives = |arguments: &[&str]| ok(client, &cluster, arguments);
         gives(&["app", "install", &ledger_1]);
         gives(&[

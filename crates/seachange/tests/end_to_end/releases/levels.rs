@@ -7,7 +7,7 @@ use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 
 use super::{V0_1_0, V0_2_0, all_hold_the_same, comes, install, ok, open_account, replace};
-use crate::binary::{CommandLine, app, program, run};
+use crate::binary::{CommandLine, app, program, run, start_cluster};
 use crate::served::json_of;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,7 +16,7 @@ async fn level_rises_from_1_to_3() {
         return;
     };
     let environment = environment::real::environment();
-    let mut cluster = LocalCluster::start(&first, 3, environment.clone()).await.unwrap();
+    let mut cluster = start_cluster(&first, 3, &[], &environment).await;
     install(&first, &cluster, "ledger-1");
     for node in 0..3 {
         if node > 0 {

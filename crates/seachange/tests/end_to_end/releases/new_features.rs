@@ -10,7 +10,7 @@ use machine::{Feature, LEVEL_MAX, Level};
 use seachange::local_cluster::LocalCluster;
 
 use super::{V0_2_0, install, ok, open_account};
-use crate::binary::{app, program};
+use crate::binary::{app, program, start_cluster};
 use crate::served::json_of;
 
 const RELEASED_LEVEL: Level = Level(2);
@@ -124,7 +124,7 @@ fn every_new_feature_has_a_step() {
 async fn released_command_line_works_with_new_features() {
     let Some(old) = V0_2_0.binary() else { return };
     let environment = environment::real::environment();
-    let mut cluster = LocalCluster::start(program(), 3, environment).await.unwrap();
+    let mut cluster = start_cluster(program(), 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
     open_account(&old, &cluster, "bank");
     ok(&old, &cluster, &["topic", "create", "orders"]);

@@ -2,11 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use seachange::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use super::{Release, V0_1_0, V0_2_0, all_hold_the_same, comes, install, ok, open_account, replace};
-use crate::binary::{CommandLine, program};
+use crate::binary::{CommandLine, program, start_cluster};
 use crate::load::Load;
 use crate::signed::{Certificates, Signed};
 
@@ -43,7 +42,7 @@ async fn upgrade_under_load(release: Release) {
     let flights = include_str!("../../data/flights-2k.ndjson");
     std::fs::write(&file, flights.repeat(ROUNDS)).unwrap();
     for (number, order) in ORDERS.into_iter().enumerate() {
-        let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+        let mut cluster = start_cluster(&old, 3, &[], &environment).await;
         install(&old, &cluster, "flights-1");
         // Clients of both releases, in turn.
         let client = [&*old, program()][number % 2];
@@ -87,7 +86,7 @@ async fn upgrade_under_load(release: Release) {
 async fn upgrade_and_roll_back(release: Release) {
     let Some(old) = release.binary() else { return };
     let environment = environment::real::environment();
-    let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+    let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
     let load = Load::start(&cluster, environment, "account");
     for node in 0..3 {
@@ -126,7 +125,7 @@ async fn a_cluster_of_the_first_release_is_upgraded_and_secured_and_no_request_f
         return;
     };
     let environment = environment::real::environment();
-    let mut cluster = LocalCluster::start(&old, 3, environment.clone()).await.unwrap();
+    let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
     let certificates = Certificates::new();
     let plain = Load::start(&cluster, environment.clone(), "plain");

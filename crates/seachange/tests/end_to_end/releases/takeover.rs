@@ -1,17 +1,15 @@
 //! Takeovers between a cluster of 0.2.0 and a cluster of this version, at different levels.
 
-use seachange::local_cluster::LocalCluster;
-
 use super::{V0_2_0, install, ok};
-use crate::binary::program;
+use crate::binary::{program, start_cluster};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn takeover_from_0_2_0_and_revert_lose_no_command() {
     let Some(old) = V0_2_0.binary() else { return };
     let environment = environment::real::environment();
-    let blue = LocalCluster::start(&old, 1, environment.clone()).await.unwrap();
-    let green = LocalCluster::start(program(), 1, environment.clone()).await.unwrap();
+    let blue = start_cluster(&old, 1, &[], &environment).await;
+    let green = start_cluster(program(), 1, &[], &environment).await;
     install(&old, &blue, "ledger-1");
     install(program(), &green, "ledger-1");
     let from = blue.nodes()[0].http();
