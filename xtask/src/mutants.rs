@@ -8,6 +8,8 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
+use crate::peers::cargo_sharing_dependencies;
+
 /// Seeds to try before the scenarios, for a mutant that names no limit.
 const SEEDS: u32 = 120;
 /// Where a patch finds the source of the Raft crate.
@@ -153,20 +155,22 @@ fn apply(tree: &Path, patch: &Path) -> anyhow::Result<()> {
 
 /// Returns the first violation. Seeds run in order from 1, so a failing seed is also the number of seeds needed.
 fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result<Option<String>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let sim = |arguments: &[&str]| {
-        let mut command = Command::new(&cargo);
-        command.args(arguments).current_dir(tree);
-        command.env("CARGO_TARGET_DIR", root.join("target/mutants/build"));
-        command.env("CARGO_INCREMENTAL", "1");
-        command
-    };
-    let built = sim(&["build", "--quiet", "-p", "sim"]).status()?;
-    if !built.success() {
+    let mut build = cargo_sharing_dependencies(root, tree);
+    // The example enables the features of dev-dependencies, with which the tests have compiled the dependencies.
+    build.args([
+        "build",
+        "--quiet",
+        "--workspace",
+        "--bin",
+        "sim",
+        "--example",
+        "call_cost",
+    ]);
+    if !build.env("CARGO_INCREMENTAL", "1").status()?.success() {
         bail!("the mutant does not compile");
     }
     let violation = |arguments: &[&str]| -> anyhow::Result<Option<String>> {
-        let said = sim(&[&["run", "--quiet", "-p", "sim", "--"], arguments].concat()).output()?;
+        let said = Command::new(tree.join("target/debug/sim")).args(arguments).output()?;
         let said = String::from_utf8_lossy(&said.stdout).into_owned();
         Ok(said.lines().find(|line| is_violation(line)).map(str::to_owned))
     };

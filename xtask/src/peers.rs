@@ -78,6 +78,19 @@ pub fn cargo(root: &Path) -> Command {
     command
 }
 
+/// Returns cargo for a copy of the sources. It shares compiled dependencies with the workspace at `root`, and writes its
+/// final artifacts to `target` in the copy.
+pub fn cargo_sharing_dependencies(root: &Path, copy: &Path) -> Command {
+    let mut command = cargo(copy);
+    command
+        .env("CARGO_BUILD_BUILD_DIR", root.join("target"))
+        .env("CARGO_TARGET_DIR", copy.join("target"))
+        // Cargo caches workspace crates separately for each wrapper. Without this no-op wrapper, a crate of the copy would
+        // overwrite the workspace's crate that has the same name and version.
+        .env("RUSTC_WORKSPACE_WRAPPER", "env");
+    command
+}
+
 pub fn done(command: &mut Command, what: &str) -> anyhow::Result<()> {
     let status = command.status().with_context(|| what.to_owned())?;
     if !status.success() {

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use crate::peers::{cargo, done};
+use crate::peers::{cargo_sharing_dependencies, done};
 use crate::prerequisites::skip;
 use crate::repository;
 
@@ -114,17 +114,9 @@ pub struct Checkout {
 }
 
 impl Checkout {
-    /// Returns cargo for these sources. It shares compiled dependencies with the current workspace, and writes its
-    /// final artifacts to `target` in the checkout.
+    /// Returns cargo for these sources.
     pub fn cargo(&self) -> Command {
-        let mut command = cargo(&self.directory);
-        command
-            .env("CARGO_BUILD_BUILD_DIR", self.root.join("target"))
-            .env("CARGO_TARGET_DIR", self.directory.join("target"))
-            // Cargo caches workspace crates separately for each wrapper. Without this no-op wrapper, a released crate
-            // would overwrite the current one that has the same name and version.
-            .env("RUSTC_WORKSPACE_WRAPPER", "env");
-        command
+        cargo_sharing_dependencies(&self.root, &self.directory)
     }
 
     /// Builds the binary without optimizing the release's large crates, and removes the checkout.
