@@ -5,6 +5,8 @@
 
 mod abi;
 mod cache;
+#[cfg(debug_assertions)]
+mod code_cache;
 mod costs;
 mod engine;
 mod guest;

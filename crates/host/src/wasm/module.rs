@@ -55,6 +55,9 @@ impl Module {
     /// It does not compile.
     pub(super) fn compile(engine: &Engine, instrumented: &[u8]) -> Result<Module, PrepareError> {
         let failed = |error: wasmtime::Error| PrepareError::Compile(format!("{error:#}"));
+        #[cfg(debug_assertions)]
+        let compiled = super::code_cache::compile(&engine.wasmtime, instrumented).map_err(failed)?;
+        #[cfg(not(debug_assertions))]
         let compiled = wasmtime::Module::new(&engine.wasmtime, instrumented).map_err(failed)?;
         let find = |name: &str| {
             let missing = || PrepareError::Compile(format!("the instrumented module lost its export {name}"));

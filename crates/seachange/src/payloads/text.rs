@@ -74,13 +74,13 @@ impl<R: Read> Text<R> {
             Ok(_) => (self.piece.len(), false),
             Err(error) => (error.valid_up_to(), error.error_len().is_some() || is_end),
         };
-        if let Some(nought) = self.piece[..good].iter().position(|byte| *byte == 0) {
+        if let Some(nought) = memchr::memchr(0, &self.piece[..good]) {
             (good, is_bad) = (nought, true);
         }
         if is_bad && good == 0 {
             return Err(no_text(self.piece[0], self.lines + 1).into());
         }
-        self.lines += self.piece[..good].iter().filter(|byte| **byte == b'\n').count() as u64;
+        self.lines += memchr::memchr_iter(b'\n', &self.piece[..good]).count() as u64;
         self.good = good;
         Ok(())
     }

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 /// Writes whole numbers as such that stand in JSON as `66.0`, the way pandas writes those of a column with gaps; the value
 /// is the same, and a field for whole numbers takes it. Fields of `floats`, by their names as in JSON, stay as they are.
 pub(super) fn whole_numbers(json: Vec<u8>, floats: &BTreeSet<Vec<u8>>) -> Vec<u8> {
-    if !json.windows(2).any(|pair| pair == b".0") {
+    if memchr::memmem::find(&json, b".0").is_none() {
         return json;
     }
     let mut out = Vec::with_capacity(json.len());
