@@ -72,9 +72,9 @@ impl Durability {
             Message::VoteGranted { term, candidate } => {
                 let log = self.log(sender);
                 let (stored_term, stored_for) = log.vote;
-                // The term's elected leader may replace the vote while the response waits to be sent. The node then grants
-                // no other vote in that term.
-                if stored_term > term || (stored_term == term && (stored_for == candidate || log.vote_is_committed)) {
+                // The term's elected leader may replace the vote while the response waits to be sent.
+                let was_stored = [Some(log.vote), log.previous_vote].contains(&Some((term, candidate)));
+                if stored_term > term || was_stored {
                     return Ok(());
                 }
                 let what = format!(

@@ -36,8 +36,8 @@ pub struct DurableLog {
     pub node: Option<NodeId>,
     /// The term and the candidate of the vote.
     pub vote: (Term, NodeId),
-    /// Whether that candidate is known to have won the election.
-    pub vote_is_committed: bool,
+    /// The vote before that one, which remains in the other slot of the vote file.
+    pub previous_vote: Option<(Term, NodeId)>,
 }
 
 #[derive(Clone, Copy)]
@@ -111,11 +111,13 @@ impl DurableLog {
         let bytes = self.vote_file.map(|file| disk.read(file, 0..2 * SLOT_BYTES));
         let bytes = bytes.unwrap_or_default();
         let slots = bytes.chunks_exact(SLOT_BYTES).filter(|slot| ends_with_checksum(slot));
-        let newest = slots.max_by_key(|slot| u64_at(slot, 32));
+        let mut slots: Vec<&[u8]> = slots.collect();
+        slots.sort_by_key(|slot| u64_at(slot, 32));
+        let (newest, previous) = (slots.pop(), slots.pop());
+        let vote = |slot: &[u8]| (Term(u64_at(slot, 40)), NodeId(u64_at(slot, 48)));
         self.node = newest.map(|slot| NodeId(u64_at(slot, 24)));
-        let vote = newest.map(|slot| (Term(u64_at(slot, 40)), NodeId(u64_at(slot, 48))));
-        self.vote = vote.unwrap_or_default();
-        self.vote_is_committed = newest.is_some_and(|slot| slot[57] != 0);
+        self.vote = newest.map(vote).unwrap_or_default();
+        self.previous_vote = previous.map(vote);
     }
 
     /// Moves to the next segment, unless it is unused or frames are missing before it.
