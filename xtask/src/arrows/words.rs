@@ -85,11 +85,16 @@ const RULES: [Rule; 5] = [
 ];
 
 /// Single words in single files that stand there all the same, each with its reason.
-const EXCEPTIONS: [(&str, &str, &str); 2] = [
+const EXCEPTIONS: [(&str, &str, &str); 3] = [
     (
         "crates/edge/src/timer.rs",
         "std::time::Instant",
         "hyper's Timer trait speaks in Instants; each is made from the environment's clock",
+    ),
+    (
+        "crates/store/src/state/fjall/stall.rs",
+        "std::thread::sleep",
+        "it waits for fjall's worker, which is a real thread, and the simulator has another backend",
     ),
     (
         "crates/store/src/state/fjall/watch.rs",

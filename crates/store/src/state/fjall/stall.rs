@@ -15,7 +15,7 @@ const STALL_RUNS: usize = 30;
 const SEALED_PER_COMMIT: usize = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Waits until a commit cannot block. The store must have only one writer.
+/// Waits until a commit cannot block, or the worker is idle. The store must have only one writer.
 ///
 /// # Errors
 /// The background worker has failed.
@@ -32,6 +32,10 @@ pub(super) fn wait_for_capacity(database: &Database, rows: &Keyspace) -> fjall::
         }
         // This fails once the worker has poisoned the database.
         database.persist(PersistMode::Buffer)?;
+        // fjall queues one compaction per flush, so an idle worker makes no progress until more is written.
+        if rows.sealed_memtable_count() == 0 && database.active_compactions() == 0 {
+            return Ok(());
+        }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
