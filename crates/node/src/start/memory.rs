@@ -72,7 +72,12 @@ pub async fn check(
             let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
             let held = forgotten.map_or(reports.held, |(_, index)| reports.held.max(index).max(last.next()));
             if held > last.max(condition.votes_from().unwrap_or_default()) {
-                warn!(%held, %last, "the data directory is an older copy; this node does not vote until its log has caught up");
+                warn!(
+                    %held,
+                    %last,
+                    "the data directory is an older copy; this node does not vote until its log has caught up. If the other \
+                     voters are no majority, as in a cluster of two, run `seachange recover` on an intact member"
+                );
                 // Both are saved before waiting, because the member that detected the copy may be down at the next start.
                 disk.write_whole(&marker, &[]).map_err(disk_error)?;
                 condition.note(|notes| notes.votes_from = Some(held))?;

@@ -254,8 +254,8 @@ impl View {
 
     /// Returns how many more voters may fail, or `None` if fewer than a majority are reachable.
     ///
-    /// Only ready voters count. A rebuilt voter is reachable but cannot vote yet, and the reason that it reports may be another
-    /// one, such as its lag.
+    /// Only ready voters count. A rebuilt voter is reachable but cannot vote yet, and it may report a different reason,
+    /// such as lag.
     fn fault_tolerance(&self) -> Option<usize> {
         let voters = || self.members.iter().filter(|member| member.voter);
         let reachable = || voters().filter(|member| member.reachable);
