@@ -13,7 +13,7 @@ use machine::Digest;
 use wasmtime::{Engine, Module};
 
 /// The environment variable that names the directory.
-const VARIABLE: &str = "WASM_CODE_CACHE";
+const VARIABLE: &str = "SEACHANGE_CODE_CACHE";
 
 /// Returns the cached code for `wasm`, or compiles it.
 pub(super) fn compile(engine: &Engine, wasm: &[u8]) -> wasmtime::Result<Module> {

@@ -120,7 +120,7 @@ impl LocalNode {
         // What the operator has set for nodes of their own is none of this one's.
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
-            if text.starts_with("SEACHANGE_") && text != "SEACHANGE_LOG" {
+            if text.starts_with("SEACHANGE_") && !matches!(&*text, "SEACHANGE_LOG" | "SEACHANGE_CODE_CACHE") {
                 command.env_remove(&name);
             }
         }

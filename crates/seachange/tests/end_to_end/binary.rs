@@ -1,12 +1,21 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::sync::Once;
 
 use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 
 /// The binary under test.
 pub fn program() -> &'static Path {
+    // Nodes compile the built-in modules while a request waits. A dozen nodes doing so at once would miss its deadline.
+    static CODE_CACHE_FILLED: Once = Once::new();
+    CODE_CACHE_FILLED.call_once(|| {
+        for name in ["documents", "transform"] {
+            let module = std::fs::read(app(name).join(name).with_extension("wasm")).unwrap();
+            host::Registry::new(Vec::new()).try_module(&module).unwrap();
+        }
+    });
     Path::new(env!("CARGO_BIN_EXE_seachange"))
 }
 

@@ -162,7 +162,7 @@ impl Node {
         }
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
-            if text.starts_with("SEACHANGE_") && text != "SEACHANGE_LOG" {
+            if text.starts_with("SEACHANGE_") && !matches!(&*text, "SEACHANGE_LOG" | "SEACHANGE_CODE_CACHE") {
                 command.env_remove(&name);
             }
         }
