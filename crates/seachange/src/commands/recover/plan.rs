@@ -144,10 +144,13 @@ fn named(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u
                 format!("no member is called {named:?}"),
                 "Give names or ids of members.",
             )),
-            _ => Err(Stopped::failed(
-                format!("{} members are called {named:?}", found.len()),
-                "Give the id.",
-            )),
+            _ => {
+                let ids: Vec<String> = found.iter().map(|(node, _)| node.to_string()).collect();
+                Err(Stopped::failed(
+                    format!("members {} have the name {named:?}", ids.join(" and ")),
+                    "One may have replaced another recently. Give the id of each destroyed member with --destroyed.",
+                ))
+            }
         }
     };
     members.iter().map(find).collect()
@@ -191,6 +194,15 @@ mod tests {
             plan.text()
         );
         assert_eq!(plan.orders().unwrap().0, (ClusterId(1), (Index(100), Term(4))));
+    }
+
+    #[test]
+    fn ambiguous_name_lists_the_ids() {
+        let mut survivor = [survivor(1, (100, 4), 3)];
+        survivor[0].names.insert(4, "n3".to_owned());
+        let error = plan(&survivor, &["n2", "n3"]).unwrap_err();
+        assert!(error.contains("3 and 4"), "{error}");
+        assert!(plan(&survivor, &["n2", "3", "4"]).is_ok());
     }
 
     #[test]
