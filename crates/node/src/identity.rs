@@ -15,6 +15,7 @@ use crate::node::{Config, StartError};
 use crate::peer;
 use crate::peer::door::Door;
 use crate::peer::frames::{self, Frame, Kind};
+use crate::restore::RESTORE_STAGING;
 
 /// How often a node that joins asks again.
 const JOIN_ATTEMPTS: u32 = 30;
@@ -44,7 +45,7 @@ pub async fn of(
     }
     if stored.is_none() {
         require_no_log(config, environment)?;
-        require_no_state(config, environment)?;
+        require_no_restore(config, environment)?;
     }
     let nonce = stored.map_or_else(|| environment.chance.next_u64(), |stored| stored.nonce);
     let unfinished = |cluster| StoredIdentity {
@@ -98,18 +99,19 @@ fn require_no_log(config: &Config, environment: &Environment) -> Result<(), Star
     }
 }
 
-/// A restore writes the state first and the identity last. Founding a cluster over that state would hide that it did not finish.
-fn require_no_state(config: &Config, environment: &Environment) -> Result<(), StartError> {
-    let state = state_directory(&config.data, 0);
-    match environment.disk.exists(&state) {
-        Ok(false) => Ok(()),
-        Ok(true) => Err(StartError::Store(format!(
-            "{} contains state but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
-             then restore again or join a cluster",
-            config.data.display()
-        ))),
-        Err(error) => Err(StartError::Store(format!("{}: {error}", state.display()))),
+/// A restore writes the identity last. Founding a cluster over its other files would hide that it did not finish.
+fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), StartError> {
+    for path in [config.data.join(RESTORE_STAGING), state_directory(&config.data, 0)] {
+        let exists = environment.disk.exists(&path);
+        if exists.map_err(|error| StartError::Store(format!("{}: {error}", path.display())))? {
+            return Err(StartError::Store(format!(
+                "{} contains data but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
+                 then restore again or join a cluster",
+                config.data.display()
+            )));
+        }
     }
+    Ok(())
 }
 
 /// A node that was told to join goes on without asking, because whom it joined may be gone; but whoever answers there

@@ -21,6 +21,9 @@ use crate::limits::INSTALL_BATCH_BYTES;
 use crate::raft::lone_voter_record;
 use crate::repair::{Bundle, wait_for};
 
+/// The directory in which a restore keeps temporary files, inside the new data directory.
+pub const RESTORE_STAGING: &str = "restoring";
+
 /// What was restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
@@ -54,7 +57,8 @@ pub async fn restore(
 ) -> Result<Restored, String> {
     let disk = &*environment.disk;
     let text = |error: std::io::Error| error.to_string();
-    if disk.exists(data).map_err(text)? && !disk.list(data).map_err(text)?.is_empty() {
+    let staged = usize::from(disk.exists(&data.join(RESTORE_STAGING)).map_err(text)?);
+    if disk.exists(data).map_err(text)? && disk.list(data).map_err(text)?.len() > staged {
         return Err(format!(
             "{} is not empty: a restored cluster begins in a directory of its own",
             data.display()

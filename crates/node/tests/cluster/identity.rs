@@ -136,11 +136,13 @@ async fn a_log_without_an_identity_is_refused_and_left_as_it_is() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_restore_does_not_start() {
-    let world = World::new();
-    std::fs::create_dir_all(world.data("a").join("state")).expect("a directory");
-    let text = refusal(&world, "a").await;
-    assert!(text.contains("restore"), "{text}");
-    assert!(!world.data("a").join(IDENTITY_FILE).exists());
+    for left in [node::RESTORE_STAGING, "state"] {
+        let world = World::new();
+        std::fs::create_dir_all(world.data("a").join(left)).expect("a directory");
+        let text = refusal(&world, "a").await;
+        assert!(text.contains("restore"), "{text}");
+        assert!(!world.data("a").join(IDENTITY_FILE).exists());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

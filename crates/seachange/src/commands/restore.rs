@@ -1,13 +1,15 @@
 //! `seachange restore`: a new cluster from a backup, or from what a node holds that does not run.
 
+mod staging;
 mod survivor;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context;
 use environment::Environment;
 use serde_json::json;
 
+use self::staging::Staging;
 use super::recover::{backend, warnings};
 use crate::config::home;
 use crate::exit::Stopped;
@@ -39,32 +41,20 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// For a while there is room needed for two copies more, on the same disk.
-    fn place_beside(&self) -> anyhow::Result<tempfile::TempDir> {
-        let parent = self.data.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = parent.unwrap_or(Path::new("."));
-        std::fs::create_dir_all(parent).with_context(|| parent.display().to_string())?;
-        let place = tempfile::Builder::new()
-            .prefix(".seachange-restore-")
-            .tempdir_in(parent);
-        place.with_context(|| format!("cannot make a directory in {}", parent.display()))
-    }
-
     /// Restores, checking every row and segment on the way.
     ///
     /// # Errors
     /// The backup is damaged, the directory is not empty, or the disk failed.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let mut from = self.from.clone();
-        // Held until the end: it goes with all that lies there.
-        let place;
+        let staging = Staging::create(&*environment.disk, &from, &self.data)?;
         if survivor::is_data(&from) {
-            place = self.place_beside()?;
-            from = survivor::backup(&environment, &from, place.path()).await?;
+            from = survivor::backup(&environment, &from, staging.path()).await?;
         }
         let restored = node::restore(&environment, backend, &from, &self.data, ("restored", self.keep_tokens))
             .await
             .map_err(|error| Stopped::failed(format!("cannot restore: {error}"), ""))?;
+        drop(staging);
         store::durable::sync_ancestors(&*environment.disk, &self.data)
             .with_context(|| format!("cannot sync the path to {}", self.data.display()))?;
         output::progress(warnings::lost_entries(restored.index.0));
