@@ -101,15 +101,16 @@ fn require_no_log(config: &Config, environment: &Environment) -> Result<(), Star
 
 /// A restore writes the identity last. Founding a cluster over its other files would hide that it did not finish.
 fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), StartError> {
-    for path in [config.data.join(RESTORE_STAGING), state_directory(&config.data, 0)] {
-        let exists = environment.disk.exists(&path);
-        if exists.map_err(|error| StartError::Store(format!("{}: {error}", path.display())))? {
-            return Err(StartError::Store(format!(
-                "{} contains data but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
-                 then restore again or join a cluster",
-                config.data.display()
-            )));
-        }
+    let data = &config.data;
+    let entries = environment.disk.list(data);
+    let entries = entries.map_err(|error| StartError::Store(format!("{}: {error}", data.display())))?;
+    let restore_paths = [data.join(RESTORE_STAGING), state_directory(data, 0)];
+    if entries.iter().any(|entry| restore_paths.contains(&entry.path)) {
+        return Err(StartError::Store(format!(
+            "{} contains data but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
+             then restore again or join a cluster",
+            data.display()
+        )));
     }
     Ok(())
 }
