@@ -1,12 +1,12 @@
-// How much memory something takes at most, for tests that a length alone cannot make a decoder allocate. Each crate takes
-// this file in with `#[path]`, in tests only.
+// Measures peak memory use, for tests that a length field alone cannot make a decoder allocate. Crates include this
+// file with `#[path]`, in tests only.
 
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// The system's allocator, which keeps count by thread.
+/// The system allocator, with a per-thread count of allocated bytes.
 struct Counting;
 
 #[global_allocator]
@@ -18,14 +18,14 @@ thread_local! {
 }
 
 fn count(bytes: isize) {
-    // Gone at the end of a thread, when nobody asks any more.
+    // The thread-locals are unavailable while the thread exits, when the counts no longer matter.
     let _ = NOW.try_with(|now| {
         now.set(now.get() + bytes);
         let _ = PEAK.try_with(|peak| peak.set(peak.get().max(now.get())));
     });
 }
 
-// SAFETY: every call goes to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
@@ -48,7 +48,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// What `work` gives, and the bytes that this thread held at most while it worked, beyond those it held before.
+/// Returns the result of `work`, and the peak number of additional bytes that this thread had allocated while it ran.
 pub fn peak_bytes<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = NOW.get();
     PEAK.set(before);

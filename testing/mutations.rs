@@ -1,5 +1,5 @@
-// What can happen to bytes on their way, for property tests of decoders. Each crate takes this file in with `#[path]`:
-// a crate of its own would be one more arrow for forty lines.
+// Random mutations of byte strings, for property tests of decoders. Crates include this file with `#[path]`, because it
+// is too small to justify another crate dependency.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -7,17 +7,17 @@ use proptest::test_runner::Config;
 
 #[derive(Debug, Clone)]
 enum Mutation {
-    /// One bit is another.
+    /// Flips one bit.
     Flip(Index, u8),
-    /// One byte is another.
+    /// Overwrites one byte.
     Set(Index, u8),
-    /// A byte that was not there.
+    /// Inserts one byte.
     Insert(Index, u8),
-    /// The end is gone.
+    /// Truncates the input.
     Cut(Index),
-    /// A piece is gone.
+    /// Removes a range of bytes.
     Remove(Index, usize),
-    /// A piece of the same bytes stands somewhere else too.
+    /// Inserts a copy of a range at another position.
     Splice(Index, Index, usize),
 }
 
@@ -26,7 +26,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
     prop_oneof![
         4 => (place(), 0..8_u8).prop_map(|(at, bit)| Mutation::Flip(at, bit)),
         4 => (place(), any::<u8>()).prop_map(|(at, byte)| Mutation::Set(at, byte)),
-        // Numbers that length fields and varints are likely to stumble over.
+        // Boundary values for length fields and varints.
         4 => (place(), prop::sample::select(&[0, 1, 0x7f, 0x80, 0xfe, 0xff][..])).prop_map(|(at, byte)| Mutation::Set(at, byte)),
         1 => (place(), any::<u8>()).prop_map(|(at, byte)| Mutation::Insert(at, byte)),
         1 => place().prop_map(Mutation::Cut),
@@ -58,7 +58,7 @@ fn apply(mutation: &Mutation, bytes: &mut Vec<u8>) {
     }
 }
 
-/// One of the valid ones, after one to five things happened to it.
+/// Generates one of the valid inputs with one to five mutations applied.
 pub fn mutated(valid: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     (prop::sample::select(valid), prop::collection::vec(mutation(), 1..6)).prop_map(|(mut bytes, mutations)| {
         mutations.iter().for_each(|mutation| apply(mutation, &mut bytes));
@@ -66,7 +66,8 @@ pub fn mutated(valid: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// Bytes of any kind: arbitrary ones, and mutated valid ones far more often, since few arbitrary ones come far.
+/// Generates malformed inputs. Most are mutations of valid inputs, because purely random bytes rarely get far into a
+/// decoder.
 pub fn hostile(valid: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         1 => prop::collection::vec(any::<u8>(), 0..300),
@@ -74,10 +75,10 @@ pub fn hostile(valid: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-/// So many cases as `PROPTEST_CASES` says, or so many where it says nothing; a failure is kept as a named test, by hand,
-/// and not in a file.
+/// Returns a configuration that runs `PROPTEST_CASES` cases, or `otherwise` cases if that is unset. Failures are not
+/// persisted to a file: add them as named tests instead.
 pub fn cases(otherwise: u32) -> Config {
-    /// What proptest itself takes where nothing is said.
+    /// The number of cases that proptest runs by default.
     const NOTHING_SAID: u32 = 256;
     let asked = Config::default().cases;
     Config {

@@ -1,4 +1,4 @@
-//! What the disk itself gives: a loop of one write and one fdatasync.
+//! The disk baseline: a loop of one write and one fdatasync.
 
 use std::fs::File;
 use std::io::Write;
@@ -6,11 +6,11 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The file is filled before, so that a sync writes no metadata.
+/// The size of the test file. It is filled in advance, so that syncs write no metadata.
 const FILE_BYTES: usize = 64 << 20;
 
-/// Values a second where `in_flight` values of so many bytes are written and synced together, and the median time of
-/// one write with its sync.
+/// Measures the disk by writing and syncing `in_flight` values of `bytes` bytes at a time. Returns the values per
+/// second, and the median duration of one write and its sync.
 pub fn limit(place: &Path, bytes: usize, in_flight: usize, length: Duration) -> anyhow::Result<(f64, Duration)> {
     let mut file: File = tempfile::tempfile_in(place)?;
     file.write_all(&vec![0; FILE_BYTES])?;

@@ -1,5 +1,5 @@
-//! `cargo xtask peers`: Seachange beside etcd and NATS JetStream, on this machine, in one run; and `cargo xtask growth`:
-//! how its cost grows with nodes, documents, applications and the log.
+//! Benchmarks. `cargo xtask peers` compares Seachange with etcd and NATS JetStream on this machine in a single run.
+//! `cargo xtask growth` measures how its cost scales with nodes, documents, applications and the log.
 
 mod disk;
 mod growth;
@@ -20,70 +20,71 @@ use processes::processor_seconds;
 use report::{Report, Row, Sample};
 use systems::{Cluster, Programs, System};
 
-/// Requests in flight where the leader is killed.
+/// The number of requests in flight in the failover benchmark.
 const KILLED_IN_FLIGHT: usize = 64;
-/// How long is measured around the leader's death, and when it dies.
+/// The duration of the failover benchmark.
 const KILLED_LENGTH: Duration = Duration::from_secs(8);
+/// The time into the failover benchmark at which the leader is killed.
 const KILLED_AFTER: Duration = Duration::from_secs(2);
-/// Consumers that fetch what was written.
+/// The number of consumers in the fetch benchmark.
 const CONSUMERS: usize = 8;
-/// How long a cluster is left alone before its memory is looked at.
+/// The time for which a cluster is left idle before its memory use is measured.
 const IDLE: Duration = Duration::from_secs(2);
 
-/// What can be measured.
+/// Benchmarks for Seachange
 #[derive(Debug, Parser)]
 enum Chore {
-    /// Measures Seachange and its peers, in turn and more than once, each with three nodes on loopback
+    /// Compare Seachange with other systems over several rounds, each with three nodes on loopback
     Peers(Arguments),
-    /// Measures how Seachange's cost grows with nodes, documents, applications and the log, and how fast streams are read
+    /// Measure how cost scales with nodes, documents, applications and the log, and how fast streams are read
     Growth(growth::Arguments),
 }
 
 #[derive(Debug, Args)]
 struct Arguments {
-    /// The binary of Seachange
+    /// Path of the Seachange binary
     #[arg(long)]
     seachange: PathBuf,
-    /// The package of the application that takes the writes
+    /// Package directory of the application that receives the writes
     #[arg(long)]
     application: PathBuf,
-    /// The binary of etcd
+    /// Path of the etcd binary
     #[arg(long)]
     etcd: PathBuf,
-    /// The binary of the NATS server
+    /// Path of the NATS server binary
     #[arg(long)]
     nats: PathBuf,
-    /// Where the data of the servers lies while they run: on the disk that is to be measured
+    /// Directory for the servers' data, on the disk to be measured
     #[arg(long)]
     place: PathBuf,
-    /// Where the results go: peers.json and peers.svg
+    /// Directory for the results, peers.json and peers.svg
     #[arg(long)]
     out: PathBuf,
-    /// Rounds; medians are shown
+    /// Number of rounds; the report shows the medians
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds measured for each figure
+    /// Duration of each measurement in seconds
     #[arg(long, default_value_t = 4.0)]
     seconds: f64,
-    /// Requests in flight
+    /// Numbers of requests in flight
     #[arg(long, value_delimiter = ',', default_value = "1,64,256,1024")]
     in_flight: Vec<usize>,
-    /// Bytes of a value, its key among them
+    /// Value sizes in bytes, including the key
     #[arg(long, value_delimiter = ',', default_value = "256,4096")]
     bytes: Vec<usize>,
-    /// Values of a batch
+    /// Number of values per batch
     #[arg(long, default_value_t = 100)]
     batch: usize,
-    /// Connections over which they are spread
+    /// Number of connections over which the requests are spread
     #[arg(long, default_value_t = 4)]
     connections: usize,
-    /// Systems, of seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync and nats; all without it
+    /// Systems to measure: seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync, nats (default: all)
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
-    /// Works, of idle, write, batch, read, fetch and kill; all without it
+    /// Workloads to run: idle, write, batch, read, fetch, kill (default: all)
     #[arg(long, value_delimiter = ',')]
     works: Vec<String>,
-    /// Processors for the servers, as taskset takes them; all without it
+    /// Processors to pin the servers to, in taskset's format (default: all)
     #[arg(long, default_value = "")]
     server_cores: String,
 }
@@ -110,7 +111,7 @@ async fn peers(arguments: &Arguments) -> anyhow::Result<()> {
                     .with_context(|| format!("measuring {}", system.name()))?;
             }
         }
-        // Kept after each round: a run that ends early has measured something all the same.
+        // Save after every round, so that an interrupted run still leaves results.
         std::fs::write(arguments.out.join("peers.json"), serde_json::to_vec_pretty(&report)?)?;
     }
     if let Some(bytes) = arguments.bytes.first() {
@@ -169,7 +170,7 @@ fn setting(arguments: &Arguments) -> Report {
     report
 }
 
-/// What the disk alone gives for the same bytes.
+/// Measures the disk baseline for the same write sizes.
 fn limits(arguments: &Arguments, report: &mut Report) -> anyhow::Result<()> {
     if !arguments.does("write") {
         return Ok(());
@@ -237,7 +238,7 @@ async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> 
             );
         }
     }
-    // How Kafka's clients get over that is theirs to show: `cargo xtask kafka`.
+    // Failover with Kafka clients is tested by `cargo xtask kafka` instead.
     if arguments.does("kill") && system != System::SeachangeKafka {
         killed(arguments, system, &mut cluster, report).await?;
     }
@@ -246,7 +247,7 @@ async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> 
 
 fn loads(arguments: &Arguments, system: System) -> Vec<Load> {
     let mut loads = Vec::new();
-    // Before the large values: what those leave behind would be measured with it.
+    // Run batches before the large values, whose leftover data would affect the measurement.
     if arguments.does("batch")
         && matches!(
             system,
@@ -286,7 +287,7 @@ fn loads(arguments: &Arguments, system: System) -> Vec<Load> {
     loads
 }
 
-/// Kills the leader under load. Its clients know all nodes, as they would in earnest.
+/// Kills the leader under load. The clients know all nodes, as they would in production.
 async fn killed(
     arguments: &Arguments,
     system: System,
@@ -327,7 +328,7 @@ fn sample(measured: &load::Measured, cluster: &Cluster) -> Sample {
     }
 }
 
-/// What a cluster takes that nobody asks for anything.
+/// Measures the memory use of an idle cluster.
 async fn idle(cluster: &Cluster) -> Sample {
     tokio::time::sleep(IDLE).await;
     let most = cluster.nodes.iter().map(processes::Process::memory).max();

@@ -1,4 +1,4 @@
-//! The writes as a picture: commands a second over requests in flight, a line for each system.
+//! Charts write throughput against requests in flight, with one line per system.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ const COLOURS: [RGBColor; 8] = [
     RGBColor(0x00, 0x00, 0x00),
 ];
 
-/// Draws the writes of so many bytes.
+/// Draws the chart for writes of size `bytes`.
 pub fn draw(report: &Report, bytes: usize, path: &Path) -> anyhow::Result<()> {
     let medians = report.medians();
     let mut lines: Vec<(&str, Vec<(f64, f64)>)> = Vec::new();

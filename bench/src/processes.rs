@@ -1,4 +1,4 @@
-//! Servers as child processes, and what the kernel says of them.
+//! Runs servers as child processes, and reads their resource use from /proc.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 
-/// Ticks of a processor in a second, as /proc counts them (`sysconf(_SC_CLK_TCK)`, 100 on every Linux).
+/// The clock ticks per second in /proc (`sysconf(_SC_CLK_TCK)`, which is 100 on every Linux).
 const TICKS_PER_SECOND: f64 = 100.0;
-/// How long a server may take until it answers.
+/// The time that a server may take to start responding.
 pub const START_MAX: Duration = Duration::from_secs(30);
 
-/// A server of the measured cluster. It ends with this value.
+/// A server process of the measured cluster. It is killed when this value is dropped.
 pub struct Process {
     command: Command,
     child: Child,
@@ -21,7 +21,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts it, its output going to `log`, and on those processors if any are named.
+    /// Starts the command, with its output appended to `log`.
     pub fn start(mut command: Command, log: &Path) -> anyhow::Result<Process> {
         let file = File::options().create(true).append(true).open(log)?;
         command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file);
@@ -34,34 +34,34 @@ impl Process {
         })
     }
 
-    /// Seconds of processor time that it has taken.
+    /// Returns the CPU time that the process has used, in seconds.
     pub fn processor_seconds(&self) -> f64 {
         processor_seconds(&self.child.id().to_string())
     }
 
-    /// The most memory that it held, bytes.
+    /// Returns the peak resident memory in bytes.
     pub fn peak_memory(&self) -> u64 {
         field(self.child.id(), "VmHWM:")
     }
 
-    /// The memory that it holds, bytes.
+    /// Returns the current resident memory in bytes.
     pub fn memory(&self) -> u64 {
         field(self.child.id(), "VmRSS:")
     }
 
-    /// Starts it once more as before, when it has ended.
+    /// Starts the same command again after the process has exited.
     pub fn start_again(&mut self) -> anyhow::Result<()> {
         self.child = self.command.spawn().context("cannot start it again")?;
         Ok(())
     }
 
-    /// Ends it as a power cut would.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// The end of what it printed.
+    /// Returns the tail of the process's output.
     pub fn log_end(&self) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&text[text.len().saturating_sub(2000)..]).into_owned()
@@ -74,10 +74,11 @@ impl Drop for Process {
     }
 }
 
-/// Seconds of processor time of a process, or of this one: `self`.
+/// Returns the CPU seconds that a process has used. `process` is a process id or `self`.
 pub fn processor_seconds(process: &str) -> f64 {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // The name, second, may hold blanks; it ends with the last bracket. utime and stime are fields 14 and 15.
+    // The second field is the name, which may contain spaces and ends at the last parenthesis. utime and stime are
+    // fields 14 and 15.
     let rest = text.rsplit_once(')').map_or("", |(_, rest)| rest);
     let ticks = |nth: usize| {
         let field = rest.split_ascii_whitespace().nth(nth - 3);
@@ -96,7 +97,7 @@ fn field(process: u32, name: &str) -> u64 {
     kib * 1024
 }
 
-/// Ports that nobody listens on, all different.
+/// Returns `count` distinct free ports.
 pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     let held: Vec<TcpListener> = (0..count)
         .map(|_| TcpListener::bind("127.0.0.1:0"))
@@ -104,7 +105,7 @@ pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
 
-/// Asks until there is an answer.
+/// Retries an operation until it succeeds or [`START_MAX`] has passed.
 pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let began = Instant::now();
     loop {

@@ -1,21 +1,21 @@
-//! What was measured: kept as JSON, shown as a table.
+//! The benchmark results, which are stored as JSON and displayed as a table.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
-/// One figure of the bench: a system under one load.
+/// One benchmark case: a system under one load.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Row {
-    /// What is done: `write`, `batch`, `read`, `leader killed`.
+    /// The workload: `write`, `batch`, `read` or `leader killed`.
     pub work: String,
     pub bytes: usize,
     pub in_flight: usize,
     pub system: String,
 }
 
-/// What one round gave for it.
+/// The results of one case in one round.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Sample {
     pub per_second: f64,
@@ -24,19 +24,19 @@ pub struct Sample {
     pub p999_us: f64,
     pub longest_gap_ms: f64,
     pub errors: f64,
-    /// Of all three nodes and of the clients, seconds for a million commands.
+    /// The CPU seconds per million commands, for all three nodes together. The next field is the same for the clients.
     pub nodes_cpu_s_per_million: f64,
     pub clients_cpu_s_per_million: f64,
-    /// Of the node that took most.
+    /// The highest peak memory of any node.
     pub peak_memory_mib: f64,
 }
 
-/// A whole run.
+/// The results of a whole run.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Report {
-    /// What it ran on, and how.
+    /// The hardware and the benchmark's parameters.
     pub setting: BTreeMap<String, String>,
-    /// What an acknowledgement of each system means.
+    /// The durability that an acknowledgement guarantees in each system.
     pub syncs: BTreeMap<String, String>,
     pub rows: Vec<(Row, Vec<Sample>)>,
 }
@@ -49,14 +49,15 @@ impl Report {
         }
     }
 
-    /// The medians of the rounds.
+    /// Returns each case with its median over all rounds.
     pub fn medians(&self) -> Vec<(&Row, Sample)> {
         let mut rows: Vec<_> = self.rows.iter().map(|(row, samples)| (row, median(samples))).collect();
         rows.sort_by(|one, other| order(one.0).cmp(&order(other.0)));
         rows
     }
 
-    /// A table in Markdown; ratios are those of Seachange to the row's system.
+    /// Formats the results as a Markdown table. Each ratio is Seachange's throughput divided by that of the row's
+    /// system.
     pub fn table(&self) -> String {
         let medians = self.medians();
         let mut text = String::from(
@@ -172,7 +173,7 @@ mod tests {
             report.table()
         );
         assert!(report.table().contains("| etcd | 1,000 | 2.00× |"));
-        // Memory alone has no pace, and nothing to be compared.
+        // The idle row has no throughput, and therefore no ratio.
         report.add(
             Row {
                 work: "idle".into(),

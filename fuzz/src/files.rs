@@ -1,4 +1,4 @@
-//! Files that somebody brings.
+//! Fuzz targets for user-supplied files.
 
 use std::io::Write;
 
@@ -21,7 +21,7 @@ fn file(bytes: &[u8]) -> NamedTempFile {
     file
 }
 
-/// A manifest, read and checked as a plan is.
+/// Parses and validates a manifest, as planning a change does.
 pub fn manifests(bytes: &[u8]) {
     if let Ok(manifest) = client::wire::Manifest::from_toml(&String::from_utf8_lossy(bytes)) {
         let _ = edge::read_contract(&manifest);
@@ -29,7 +29,7 @@ pub fn manifests(bytes: &[u8]) {
     }
 }
 
-/// A WASM module, checked and metered.
+/// Validates a WASM module and instruments it for fuel metering.
 pub fn modules(bytes: &[u8]) {
     if let Err(error) = host::Registry::new(Vec::new()).check(bytes) {
         let is_defect = matches!(error, host::PrepareError::Module(host::ModuleError::Defect { .. }));
@@ -37,7 +37,7 @@ pub fn modules(bytes: &[u8]) {
     }
 }
 
-/// A recording without its checksum. What is read is written with the same meaning.
+/// Parses a recording, given without its checksum, and checks that it survives a round trip.
 pub fn recordings(bytes: &[u8]) {
     let read = |bytes: &[u8]| Recording::read(&*ENVIRONMENT.disk, file(bytes).path()).ok();
     if let Some(recording) = read(&[bytes, &crc32c::crc32c(bytes).to_le_bytes()].concat()) {
@@ -45,7 +45,7 @@ pub fn recordings(bytes: &[u8]) {
     }
 }
 
-/// The snapshot of a backup, restored and loaded; and a batch of one of its streams.
+/// Restores and loads the input as the snapshot of a backup, and also decodes it as a stream batch.
 pub fn backups(bytes: &[u8]) {
     let _ = store::streams::batch::decode(&bytes.to_vec().into());
     let Ok(reader) = snapshot::Reader::open(&*ENVIRONMENT.disk, file(&with_checksums(bytes)).path()) else {
@@ -82,7 +82,7 @@ fn with_checksums(snapshot: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Certificates and keys in PEM or DER, an identity provider's keys, and tokens.
+/// Parses the input as PEM or DER certificates and keys, as an identity provider's keys, and as a token.
 pub fn certificates(bytes: &[u8]) {
     let given = file(bytes);
     let _ = Certificate::all_in(given.path());

@@ -1,11 +1,12 @@
-//! What Kafka's clients send.
+//! The fuzz target for input from Kafka clients.
 
 use bytes::Bytes;
 use credentials::scram::{Exchange, Keys};
 use kafka::batch::{self, Batch};
 use kafka::{Header, Reader, Request};
 
-/// A request without its length, a record batch, and the two messages of SCRAM with a line break between them.
+/// Parses the input as a request without its length prefix, as a record batch, and as two SCRAM messages separated by a
+/// newline.
 pub fn kafka(bytes: &[u8]) {
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
     if let Ok(header) = Header::read(&mut reader)
@@ -18,7 +19,7 @@ pub fn kafka(bytes: &[u8]) {
     if let Ok(taken) = Batch::take(&mut batch::sealed(bytes.to_vec()))
         && let Ok(latest) = taken.check()
     {
-        // A batch that is taken and that the store cannot read would stop every node.
+        // An accepted batch that the store cannot read would stop every node.
         let mut kept = taken.stamped(latest.unwrap_or_default(), latest.is_none()).to_vec();
         kept[..8].fill(0);
         assert_eq!(

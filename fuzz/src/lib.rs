@@ -1,6 +1,7 @@
-//! What each fuzz target does with its bytes. A target fails by a panic, by a hang, or by taking too much memory.
+//! The bodies of the fuzz targets. A target fails if it panics, hangs or uses too much memory.
 //!
-//! Checksums are put right before the bytes are read: whoever forges a file can do that too, and a fuzzer cannot.
+//! Checksums are corrected before the input is parsed, because an attacker who forges a file can compute them but a
+//! fuzzer cannot.
 
 #[path = "../../crates/edge/tests/edge/fake.rs"]
 #[expect(dead_code, reason = "the edge's tests use all of it")]

@@ -1,4 +1,5 @@
-//! The port for clients: the real edge on connections in memory, in front of the cluster of its tests.
+//! Fuzz targets for the client port. They run the real edge on in-memory connections, backed by the fake cluster from
+//! its tests.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,13 +17,13 @@ use tokio::sync::mpsc;
 
 use crate::fake::Fake;
 
-/// How long an answer is waited for: what follows a stream never ends.
+/// The time to wait for a response. A timeout is needed because a response that follows a stream never ends.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(5);
 
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build().expect("a runtime"));
 
-/// Has no network: requests name addresses, and nobody is to be called there.
+/// An environment without a network, because fuzzed requests can contain addresses that must never be contacted.
 pub static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     let _within = RUNTIME.enter();
     Environment {
@@ -31,10 +32,11 @@ pub static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     }
 });
 
-/// The runtime catches a panic of a task.
+/// Set by the panic hook, because the runtime catches panics in tasks.
 static PANICKED: AtomicBool = AtomicBool::new(false);
 
-/// A request without its version and length: method and target, lines of headers, an empty line, the body.
+/// Sends an HTTP request. The input consists of the method and target, header lines, an empty line and the body. The
+/// HTTP version and content length are added.
 pub fn http(bytes: &[u8]) {
     let end = bytes.windows(2).position(|pair| pair == b"\n\n");
     let (head, body) = end.map_or((bytes, &[][..]), |end| (&bytes[..end], &bytes[end + 2..]));
@@ -46,7 +48,7 @@ pub fn http(bytes: &[u8]) {
     say(&[line, own.as_bytes(), headers, b"\n\n", body].concat(), false);
 }
 
-/// Frames of the client protocol, as a node and as a client read them.
+/// Parses client protocol frames, both as a node and as a client.
 pub fn client_frames(bytes: &[u8]) {
     say(&[frames::MAGIC, bytes].concat(), true);
     let mut buffer = bytes.into();

@@ -1,4 +1,4 @@
-//! The kept inputs, without a fuzzer.
+//! Runs the saved inputs of each target without a fuzzer.
 
 use std::io::Read;
 

@@ -1,4 +1,4 @@
-//! Prometheus' alert rules, tried on made-up measures.
+//! Tests the Prometheus alert rules against synthetic metrics.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::repository;
 const RULES: &str = "docs/alerts.yml";
 const TESTS: &str = "testing/alerts.yml";
 
-/// Tries every rule, where there is a promtool.
+/// Checks that every rule has a test, and runs the tests if promtool is installed.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let untested = untested(&repository::read(root, RULES)?, &repository::read(root, TESTS)?);
     ensure!(untested.is_empty(), "{TESTS} does not try {}", untested.join(", "));
@@ -35,7 +35,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Rules that no test expects to fire.
+/// Returns the rules that no test expects to fire.
 fn untested(rules: &str, tests: &str) -> Vec<String> {
     let names = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     let fires = |name: &&str| tests.contains(&format!("alertname: {name}\n        exp_alerts:\n"));

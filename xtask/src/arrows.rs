@@ -1,4 +1,5 @@
-//! Which crate may use which, and which words may stand where: the firewalls that ARCHITECTURE.md names.
+//! Enforces the architectural boundaries in ARCHITECTURE.md: the allowed dependencies between crates, and the
+//! identifiers that are restricted to certain directories.
 
 mod crates;
 mod words;
@@ -7,7 +8,7 @@ pub use words::is_test;
 
 use std::path::Path;
 
-/// Every arrow that points where it may not.
+/// Returns every violation of a boundary.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let mut problems = crates::check(root)?;
     problems.extend(words::check(root)?);

@@ -1,4 +1,4 @@
-//! All of CI. The last step is the README's test command.
+//! Runs all CI steps. The last step is the README's test command.
 
 use std::fs::File;
 use std::path::Path;
@@ -84,7 +84,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     run_steps(&[("cargo test --workspace", test)])
 }
 
-/// The longest tests wait for processes, so two test threads per processor keep the processors busy.
+/// Runs the tests with two threads per processor, because the longest tests mostly wait for other processes.
 fn test(root: &Path) -> anyhow::Result<()> {
     let threads = std::thread::available_parallelism().map_or(2, |processors| processors.get() * 2);
     let mut command = cargo(root);

@@ -1,4 +1,4 @@
-//! A client that a generator makes of the API's description must build and work.
+//! Checks that a client generated from the OpenAPI description builds and works.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,11 +7,12 @@ use anyhow::{Context, ensure};
 
 use crate::prerequisites::skip;
 
-/// Where the generator and what it makes are kept.
+/// The directory for the generator and its output.
 const PLACE: &str = "target/clients";
 const WANTED: &str = "testing/clients/requirements.txt";
 
-/// Has a client made, and has it send commands and read a stream. Says so where there is no generator to be had.
+/// Generates a client, and uses it to send commands and read a stream. Reports a skip if the generator cannot be
+/// installed.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let place = root.join(PLACE);
     let python = place.join("python");
@@ -34,7 +35,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs the packages that a file names into `python`, unless that was done.
+/// Installs the packages from a requirements file into the directory `python`, unless they are already installed.
 pub fn bring(wanted: &Path, place: &Path, python: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(place)?;
     let brought = place.join("requirements.txt");

@@ -1,8 +1,8 @@
-//! Instructions that the way of a command takes, counted under valgrind and compared with those that are noted.
+//! Counts the instructions on the command path under valgrind, and compares them with a recorded baseline.
 //!
-//! Times on a machine with other work vary by tens of percent; the instructions of one thread that does fixed work do
-//! not. What they do not show are waits, caches and the kernel: the benchmarks do. The workloads stand in
-//! `crates/seachange/benches/counts.rs`, built as the tests are: what the tests need anyway serves here too.
+//! Timings on a busy machine vary by tens of percent, but the instruction count of one thread doing fixed work does
+//! not. Counts do not reflect waits, caches or the kernel, which the benchmarks cover. The workloads are in
+//! `crates/seachange/benches/counts.rs`. They are built with the test profile, so that the test build is reused.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,17 +17,17 @@ use crate::prerequisites::skip;
 use crate::repository;
 
 const NOTED: &str = "crates/seachange/benches/counts.txt";
-/// Where what valgrind writes is kept, for callgrind_annotate.
+/// The directory for valgrind's output, which callgrind_annotate can read.
 const PLACE: &str = "target/counts";
-/// How many percent more or less than noted pass without a word. Runs of one build differ by a fifth of it at most; an
-/// extra hash of each row that apply touches is 1.3 %.
+/// The allowed deviation from the baseline, in percent. Runs of the same build differ by at most a fifth of this. For
+/// comparison, one extra hash of each row that apply touches adds 1.3%.
 const TOLERANCE_PERCENT: f64 = 1.0;
 const HEAD: &str = "\
 # Instructions that one operation of each workload in counts.rs takes, and what counted them. Written by
 # `cargo xtask counts --accept`.
 ";
 
-/// Counts all workloads and compares them with the noted counts; with `--accept` they become those.
+/// Counts all workloads and compares them with the baseline. With `--accept`, records them as the new baseline instead.
 pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     let accept = match arguments {
         [] => false,
@@ -50,8 +50,8 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     let noted = Counts::parse(&repository::read(root, NOTED)?)?;
     print!("{}", table(&noted, &found));
     if noted.tools != found.tools {
-        // Another compiler makes other code of the same source, and another libc and processor copy in other ways: what
-        // differs here is no doing of the change that is looked at.
+        // A different compiler generates different code, and a different libc or processor copies memory differently.
+        // Any difference would therefore not be caused by the change under test.
         let reason = format!(
             "{NOTED} was recorded with {}, but this machine has {}. Run `cargo xtask counts --accept` on an unchanged \
              tree to record a baseline.",
@@ -66,11 +66,11 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     repository::report("counts", &problems)
 }
 
-/// What was counted, or is noted.
+/// A set of measured or recorded instruction counts.
 struct Counts {
-    /// All that the counts depend on beside the code.
+    /// The toolchain and platform on which the counts depend.
     tools: String,
-    /// By workload, for one operation.
+    /// Instructions per operation, by workload.
     instructions: BTreeMap<String, u64>,
 }
 
@@ -91,14 +91,14 @@ impl Counts {
     }
 }
 
-/// A line of a name and a number.
+/// Parses a line that consists of a name and a number.
 fn pair(line: &str) -> anyhow::Result<(String, u64)> {
     let wrong = || format!("{line:?} is no name with a number");
     let (name, number) = line.split_once(' ').with_context(wrong)?;
     Ok((name.to_owned(), number.parse().with_context(wrong)?))
 }
 
-/// What is out of order; and what has become better, which is worth noting.
+/// Returns the problems, and hints about improvements that should be recorded in the baseline.
 fn compare(noted: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
     let (mut problems, mut hints) = (Vec::new(), Vec::new());
     for (name, now) in &found.instructions {
@@ -139,14 +139,15 @@ fn table(noted: &Counts, found: &Counts) -> String {
     format!("{:<14} {:>8} {:>8}\n{rows}", "an operation", "now", "noted")
 }
 
-/// All that counts depend on beside the code; none without valgrind.
+/// Describes the toolchain and platform on which the counts depend. Returns `None` if valgrind is missing.
 fn tools() -> Option<String> {
     let valgrind = first_line("valgrind", "--version")?;
     let compiler = first_line("rustc", "--version").unwrap_or_default();
     let libc = first_line("ldd", "--version").unwrap_or_default();
-    // The version stands last, behind that of the package, which changes with each mend.
+    // The libc version is the last word. It follows the package version, which changes with every patch release.
     let libc = libc.rsplit(' ').next().unwrap_or_default();
-    // The libc chooses its way to copy by it. Of all else valgrind shows the program a processor of its own.
+    // libc selects its memory copy routines by AVX2 support. In other respects, valgrind emulates the same processor
+    // everywhere.
     let wide = fs::read_to_string("/proc/cpuinfo").is_ok_and(|text| text.contains(" avx2 "));
     let processor = format!("{}{}", std::env::consts::ARCH, if wide { " with avx2" } else { "" });
     Some(format!("{compiler}, {valgrind}, libc {libc}, {processor}"))
@@ -181,10 +182,10 @@ fn count_all(root: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
     })
 }
 
-/// Instructions of one round of a workload.
+/// Returns the instruction count of one round of a workload.
 fn count(root: &Path, name: &str) -> anyhow::Result<u64> {
     let written = root.join(PLACE).join(name).with_extension("out");
-    // The runner: cargo knows where the program lies.
+    // Run valgrind as cargo's runner, because only cargo knows the path of the executable.
     let runner = format!(
         "target.'cfg(all())'.runner = ['valgrind', '--tool=callgrind', '--collect-atstart=no', \
          '--toggle-collect=*instructions_counted*', '--callgrind-out-file={}']",
@@ -196,14 +197,14 @@ fn count(root: &Path, name: &str) -> anyhow::Result<u64> {
     total(&text).with_context(|| format!("{} has no total, or counted nothing", written.display()))
 }
 
-/// The sum that callgrind writes at the end.
+/// Parses the total at the end of callgrind's output. Returns `None` if it is missing or zero.
 fn total(text: &str) -> Option<u64> {
     let line = text.lines().rev().find_map(|line| line.strip_prefix("totals: "))?;
     line.trim().parse().ok().filter(|total| *total > 0)
 }
 
-/// Runs the program of the workloads: with the profile of the tests and with what all of the workspace asks of
-/// libraries, so that nothing is built for this alone but the program.
+/// Returns the cargo command that runs the workloads. It uses the test profile and the features of the whole workspace,
+/// so that only the workload executable must be built.
 fn cargo(root: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root).args([

@@ -1,4 +1,4 @@
-//! What the project depends on: licences, sources, and known vulnerabilities, by cargo-deny.
+//! Checks the licenses, sources and known vulnerabilities of dependencies with cargo-deny.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,8 @@ use anyhow::ensure;
 
 use crate::prerequisites::skip;
 
-/// Checks them as `deny.toml` says, where there is a cargo-deny. Advisories are checked where they can be fetched.
+/// Checks the dependencies against `deny.toml`, if cargo-deny is installed. Advisories are checked only if their
+/// database can be fetched.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let deny = |arguments: &[&str]| {
         let mut command = Command::new("cargo-deny");

@@ -1,4 +1,4 @@
-//! Runs fuzz targets from their kept inputs, and keeps the smallest inputs that reach the same code.
+//! Runs fuzz targets starting from their saved inputs, and then saves a minimized corpus with the same coverage.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,10 +7,11 @@ use anyhow::Context;
 
 use crate::peers::{cargo, done};
 
-/// An input that takes longer, or asks for more at once, is a failure.
+/// The libFuzzer limits. An input that exceeds the timeout or the allocation limit is a failure.
 const LIMITS: [&str; 3] = ["-max_len=4096", "-timeout=60", "-malloc_limit_mb=256"];
 
-/// Takes the seconds for each target, and the targets; all of them where none is named.
+/// Runs the fuzzer. The arguments are the number of seconds per target and the names of the targets, which default to
+/// all.
 pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     let usage = "usage: cargo xtask fuzz SECONDS [TARGET…]";
     let (seconds, named) = arguments.split_first().context(usage)?;
@@ -28,7 +29,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
         };
         let fuzz = |verb: &str, flag: &str| {
             let mut fuzz = cargo(root);
-            // Without a sanitizer the stable toolchain will do; the parsers have no unsafe code.
+            // Running without a sanitizer allows the stable toolchain. The parsers have no unsafe code.
             fuzz.args([
                 "fuzz",
                 verb,

@@ -1,10 +1,10 @@
-//! Builds the applications under `apps/` into the WASM modules that are kept beside them, so that a newcomer needs no WASM
-//! target; `--check` says which of the kept modules are not what their sources build to. Most are packages in Rust; one is
-//! written in WebAssembly's text format.
+//! Builds the applications under `apps/` into WASM modules. The modules are checked in next to their sources, so that a
+//! newcomer does not need the WASM target. `--check` reports the modules that differ from a fresh build. Most
+//! applications are Rust packages; one is written in the WebAssembly text format.
 //!
-//! The same sources give the same bytes only under the same compiler, so `apps/compiler.txt` records the one that built
-//! the kept modules, and they are compared under that one alone. `apps/built-from.txt` has the digest of all that they were
-//! built from: as long as it is the same, they need not be built to be compared.
+//! Builds are reproducible only with the same compiler. `apps/compiler.txt` therefore records the compiler that built
+//! the modules, and they are compared only with that compiler. `apps/built-from.txt` has a digest of all build inputs;
+//! while it matches, the check skips the build.
 
 use std::ffi::OsString;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::repository;
 const TARGET: &str = "wasm32-unknown-unknown";
 const COMPILER_FILE: &str = "apps/compiler.txt";
 const SOURCES_FILE: &str = "apps/built-from.txt";
-/// What the modules are built from, and by: files, and folders with all that is in them.
+/// The build inputs: files, and directories with all their contents.
 const SOURCES: [&str; 5] = [
     "Cargo.lock",
     "Cargo.toml",
@@ -28,9 +28,10 @@ const SOURCES: [&str; 5] = [
     "crates/sdk/",
     "xtask/src/guests.rs",
 ];
-/// Bytes of all kept modules; they are in the repository for ever. Half of them are the interpreter of `transform`.
+/// The limit on the total size of the checked-in modules, which stay in the repository's history permanently. The
+/// interpreter in `transform` accounts for half of it.
 const KEPT_BYTES_MAX: u64 = 1_800_000;
-/// A panic in a guest is a trap, so it needs no unwinding; of speed and size, size counts for more here.
+/// The build profile. A panic in a guest is a trap, so unwinding is unnecessary. Size matters more than speed.
 const PROFILE: [&str; 6] = [
     "profile.release.opt-level=\"s\"",
     "profile.release.lto=\"fat\"",
@@ -44,7 +45,7 @@ no compiler for wasm32-unknown-unknown is here. Either of these brings one:
     rustup target add wasm32-unknown-unknown
     apt-get install --no-install-recommends rustc-web rust-web-src   (Debian, beside rustup's cargo)";
 
-/// Builds the kept modules, or compares them with `--check`.
+/// Builds the checked-in modules. With `--check`, compares them with a fresh build instead.
 pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,
@@ -85,7 +86,7 @@ fn is_built_from(root: &Path, sources: &str) -> bool {
     fs::read_to_string(root.join(SOURCES_FILE)).is_ok_and(|kept| kept == sources)
 }
 
-/// The digest of all that the modules are built from, and of the modules themselves.
+/// Returns a digest of the build inputs and of the modules themselves.
 fn sources(root: &Path) -> anyhow::Result<String> {
     let mut digest = Sha256::new();
     for path in repository::files(root)? {
@@ -161,15 +162,15 @@ fn compare(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
 /// One application under `apps/`.
 struct Guest {
     source: Source,
-    /// Where the module is kept, from the repository's top.
+    /// The path of the module, relative to the repository root.
     module: String,
 }
 
-/// What a module is built from.
+/// The source of a module.
 enum Source {
     /// A package of the workspace.
     Package(String),
-    /// A file in WebAssembly's text format, from the repository's top.
+    /// A file in the WebAssembly text format, relative to the repository root.
     Text(String),
 }
 
@@ -200,7 +201,7 @@ impl Guest {
         Ok(guests)
     }
 
-    /// The module; none when it takes a compiler and there is none.
+    /// Builds the module. Returns `None` if it requires a compiler and none is available.
     fn build(&self, root: &Path, compiler: Option<&Compiler>, locked: bool) -> anyhow::Result<Option<Vec<u8>>> {
         match (&self.source, compiler) {
             (Source::Package(package), Some(compiler)) => build_package(root, compiler, package, locked).map(Some),
@@ -213,8 +214,8 @@ impl Guest {
     }
 }
 
-/// Builds one package, apart from all others: built together, packages share features, and the exports of two applications
-/// would meet.
+/// Builds one package on its own. Packages that are built together share features, so the exports of two applications
+/// would collide.
 fn build_package(root: &Path, compiler: &Compiler, package: &str, locked: bool) -> anyhow::Result<Vec<u8>> {
     eprintln!("guests: building {package}");
     let target_dir = root.join("target/guests");
@@ -223,7 +224,7 @@ fn build_package(root: &Path, compiler: &Compiler, package: &str, locked: bool) 
     cargo
         .args(["--package", package, "--target", TARGET, "--target-dir"])
         .arg(&target_dir);
-    // One that is nothing without it, so that the workspace is built without what it is made of.
+    // Some packages are empty without the `guest` feature, so that workspace builds do not compile their dependencies.
     let manifest = repository::read(root, &format!("apps/{package}/Cargo.toml"))?;
     if manifest.contains("\nguest = [") {
         cargo.args(["--features", "guest"]);
@@ -243,20 +244,20 @@ fn build_package(root: &Path, compiler: &Compiler, package: &str, locked: bool) 
     fs::read(&built).with_context(|| format!("cannot read {}", built.display()))
 }
 
-/// A way to compile for WASM.
+/// A toolchain that can compile to WASM.
 struct Compiler {
-    /// What is recorded of it: all that decides the bytes.
+    /// The description to record, which covers everything that affects the output.
     record: String,
-    /// Variables that are set for its builds alone.
+    /// Environment variables for this toolchain's builds.
     variables: Vec<(&'static str, OsString)>,
-    /// More arguments for cargo.
+    /// Additional arguments for cargo.
     arguments: &'static [&'static str],
-    /// Where the sources of the standard library lie, which its panics name.
+    /// The directory of the standard library's sources, whose paths appear in panic messages.
     sources: PathBuf,
 }
 
 impl Compiler {
-    /// Those that are here, the better one first.
+    /// Returns the installed toolchains, in order of preference.
     fn found() -> anyhow::Result<Vec<Compiler>> {
         let ours = Rustc::ask("rustc".into()).context("cannot run rustc")?;
         let mut found = Vec::new();
@@ -265,7 +266,7 @@ impl Compiler {
         Ok(found)
     }
 
-    /// rustc with the target that rustup brings.
+    /// Returns rustup's rustc, if its WASM target is installed.
     fn rustup(ours: &Rustc) -> Option<Compiler> {
         let installed = ours.sysroot.join("lib/rustlib").join(TARGET).join("lib");
         installed.exists().then(|| Compiler {
@@ -276,7 +277,7 @@ impl Compiler {
         })
     }
 
-    /// Debian's compiler for the web, with rustup's cargo and linker; it builds the standard library from its sources.
+    /// Returns Debian's rustc-web, combined with rustup's cargo and linker. It builds the standard library from source.
     fn debian(ours: &Rustc) -> Option<Compiler> {
         let files = output(Command::new("dpkg").args(["--listfiles", "rustc-web"])).ok()?;
         let path = files.lines().find(|line| line.ends_with("/bin/rustc"))?;
@@ -290,7 +291,7 @@ impl Compiler {
             ),
             variables: vec![
                 ("RUSTC", path.into()),
-                // `-Z` on a stable cargo.
+                // This enables `-Z` on a stable cargo.
                 ("RUSTC_BOOTSTRAP", "1".into()),
                 ("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", linker.into()),
             ],
@@ -299,12 +300,12 @@ impl Compiler {
         })
     }
 
-    /// Sets the flags that keep the folder out of the bytes.
+    /// Sets the flags that keep local paths out of the output.
     fn prepare(&mut self, root: &Path) -> anyhow::Result<()> {
         let mut flags = OsString::new();
         for (path, name) in self.renamed_paths(root)? {
             if !flags.is_empty() {
-                // What cargo expects between two of them.
+                // Cargo separates encoded flags with this character.
                 flags.push("\u{1f}");
             }
             flags.push("--remap-path-prefix=");
@@ -316,7 +317,7 @@ impl Compiler {
         Ok(())
     }
 
-    /// cargo with this compiler, without the user's own flags.
+    /// Returns a cargo command that uses this toolchain and ignores the user's `RUSTFLAGS`.
     fn cargo(&self, root: &Path) -> Command {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.current_dir(root).args(self.arguments).env_remove("RUSTFLAGS");
@@ -324,9 +325,9 @@ impl Compiler {
         command
     }
 
-    /// Paths that the compiler would write into panics, with what it writes in their stead.
+    /// Returns the paths that the compiler would embed in panic messages, each with its replacement.
     fn renamed_paths(&self, root: &Path) -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
-        // Each registry has a folder of its own, which is there once something was fetched from it.
+        // A registry's source directory exists only after something has been fetched from it.
         let status = self.cargo(root).args(["fetch", "--quiet", "--target", TARGET]).status();
         if !status.context("cannot run cargo")?.success() {
             bail!("cargo could not fetch the guests' dependencies");
@@ -347,7 +348,7 @@ fn cargo_home() -> Option<PathBuf> {
     std::env::var_os("CARGO_HOME").map(PathBuf::from).or_else(home)
 }
 
-/// What a rustc says of itself.
+/// The version, host and sysroot that a rustc reports.
 struct Rustc {
     version: String,
     host: String,

@@ -1,4 +1,4 @@
-//! Kafka's own clients against the binary: `testing/kafka`.
+//! Runs the tests in `testing/kafka`, which use real Kafka clients against the server binary.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use crate::prerequisites::skip;
 
 const KAFKAJS: &str = "kafkajs@2.2.4";
 
-/// Brings the clients that can be had, and runs the tests; or the script of `testing/kafka` that is named.
+/// Installs the available clients and runs the tests, or runs the named script from `testing/kafka`.
 pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
     let (tests, place) = (root.join("testing/kafka"), root.join("target/kafka"));
     if let Err(why) = bring(&tests.join("requirements.txt"), &place, &place.join("python")) {

@@ -12,12 +12,12 @@ use crate::peers::{Sources, cargo_sharing_dependencies};
 
 /// Seeds to try before the scenarios, for a mutant that names no limit.
 const SEEDS: u32 = 120;
-/// Where a patch finds the source of the Raft crate.
+/// The path at which patches expect the source of the Raft crate.
 const LIBRARY: &str = "vendored/openraft";
-/// All files there.
+/// A pattern that matches all vendored files.
 const OF_LIBRARY: &str = "vendored/*";
 
-/// Tries the mutants of those names, or all.
+/// Tests the named mutants, or all of them if `names` is empty.
 pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     let tree = root.join("target/mutants/tree");
     let mut survived = Vec::new();
@@ -50,7 +50,7 @@ fn seed_limit(patch: &str) -> anyhow::Result<Option<u32>> {
     limit.context("a mutant's `Seeds:` line must contain a number")
 }
 
-/// Every mutant that no longer applies.
+/// Reports every mutant whose patch no longer applies.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let mut problems = Vec::new();
     for patch in patches(root)? {
@@ -68,12 +68,13 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Whether the part of a patch applies there that is not, or is, of the library.
+/// Returns whether a patch applies in a directory. `part` is `--include` or `--exclude`, and selects or omits the
+/// changes to the Raft library.
 fn check_one(patch: &Path, place: &Path, part: &str) -> anyhow::Result<bool> {
     let checked = Command::new("git")
         .args(["apply", "--check", part, OF_LIBRARY])
         .arg(patch)
-        // The library's copy belongs to no repository.
+        // Stop git from treating the copy of the library as part of the enclosing repository.
         .env("GIT_CEILING_DIRECTORIES", place.parent().unwrap_or(place))
         .current_dir(place)
         .output()?;
@@ -116,7 +117,8 @@ fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The tree as it is committed: what a mutant changed before is gone, and what none changed is not built again.
+/// Resets `tree` to the current commit. This removes the previous mutant's changes, and leaves other files untouched so
+/// that they are not rebuilt.
 fn copy(root: &Path, tree: &Path) -> anyhow::Result<()> {
     let git = |arguments: &[&str], what: &Path| -> anyhow::Result<()> {
         let done = Command::new("git")
@@ -183,7 +185,8 @@ fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result
     violation(&[&["scenario"], &scenarios[..]].concat())
 }
 
-/// As the simulator prints it for a seed, and for a scenario that fails, or that prints something else than it should.
+/// Returns whether a line of the simulator's output reports a failing seed, a failing scenario, or a scenario whose
+/// output differs from its recording.
 fn is_violation(line: &str) -> bool {
     let of_seed = line.starts_with("seed ") && line.contains(": ");
     of_seed || line.contains(": VIOLATION: ") || line.contains(": it prints something else than what is recorded")

@@ -1,11 +1,11 @@
-//! Seachange beside its peers: brings their binaries, builds `bench/`, and runs it.
+//! Benchmarks Seachange against other systems: installs their binaries, builds `bench/` and runs it.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, bail};
 
-/// Measures Seachange beside its peers, with further flags of the bench.
+/// Runs the comparison with other systems. `flags` are passed to the benchmark.
 pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     let mut bench = prepare(root, "peers")?;
     let python = root.join("target/peers/python");
@@ -20,7 +20,7 @@ pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     done(&mut bench, "the bench")
 }
 
-/// Measures how Seachange's own cost grows, with further flags of the bench.
+/// Measures how Seachange's own costs scale. `flags` are passed to the benchmark.
 pub fn growth(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     let mut bench = prepare(root, "growth")?;
     bench
@@ -32,7 +32,8 @@ pub fn growth(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     done(&mut bench, "the bench")
 }
 
-/// The bench, built, with what both of its chores take; what they may need is brought.
+/// Installs the prerequisites and builds Seachange. Returns the command that runs the benchmark, with the arguments
+/// that both subcommands share.
 fn prepare(root: &Path, chore: &str) -> anyhow::Result<Command> {
     let place = root.join("target/peers");
     let python = place.join("python");

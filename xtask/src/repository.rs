@@ -1,22 +1,22 @@
-//! Where the repository is and what lies in it.
+//! Locates the repository and lists its files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-/// The repository's top directory.
+/// Returns the repository's root directory.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .map_or_else(|| PathBuf::from("."), Path::to_path_buf)
 }
 
-/// What holds nothing of ours: what is built, what runs leave behind, and `.git`, which in a worktree is a file.
+/// Names to skip: build output, files left by runs, and `.git`, which is a file in a worktree.
 const NOT_OURS: [&str; 5] = [".git", "target", "seachange-data", "corpus", "artifacts"];
 
-/// Every file of the repository as a path from its top with forward slashes, in order. A repository inside this one
-/// (a worktree) is not part of it.
+/// Returns the sorted paths of all files in the repository, relative to its root and with forward slashes. Nested
+/// repositories, such as worktrees, are excluded.
 pub fn files(root: &Path) -> anyhow::Result<Vec<String>> {
     let mut found = Vec::new();
     visit(root, "", &mut found)?;
@@ -49,12 +49,12 @@ fn visit(root: &Path, under: &str, found: &mut Vec<String>) -> anyhow::Result<()
     Ok(())
 }
 
-/// The text of a file of the repository.
+/// Reads a file of the repository as a string.
 pub fn read(root: &Path, path: &str) -> anyhow::Result<String> {
     fs::read_to_string(root.join(path)).with_context(|| format!("cannot read {path}"))
 }
 
-/// Prints what was found, and fails when that is anything.
+/// Prints the problems, and fails if there are any.
 pub fn report(chore: &str, problems: &[String]) -> anyhow::Result<()> {
     for problem in problems {
         eprintln!("{chore}: {problem}");

@@ -1,13 +1,14 @@
-//! As much of Rust's grammar as the rules need: code without comments and literals, `use` trees, functions.
+//! A minimal Rust scanner for the checks. It blanks out comments and literals, expands `use` trees, and finds
+//! functions.
 
-/// A Rust source file with its comments and the insides of its literals blanked out; lines and columns stay.
+/// A Rust source file in which comments and literals are replaced by spaces. Line and column positions are preserved.
 pub struct Source {
     code: String,
-    /// Bytes of `code` before the file's tests.
+    /// The offset in `code` at which the file's tests begin.
     untested: usize,
 }
 
-/// A function and how long it is.
+/// A function's name, first line and length in lines.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Function {
     pub name: String,
@@ -22,17 +23,17 @@ impl Source {
         Source { code, untested }
     }
 
-    /// The whole file.
+    /// Returns the whole file.
     pub fn whole(&self) -> &str {
         &self.code
     }
 
-    /// The file up to its `#[cfg(test)] mod`, which the house puts last.
+    /// Returns the file up to its `#[cfg(test)] mod`, which by convention comes last.
     pub fn before_tests(&self) -> &str {
         &self.code[..self.untested]
     }
 
-    /// The tests of the file, if it has any within it.
+    /// Returns the file's inline tests, or an empty string if it has none.
     pub fn tests(&self) -> &str {
         &self.code[self.untested..]
     }
@@ -41,7 +42,8 @@ impl Source {
         self.code[..offset].matches('\n').count() + 1
     }
 
-    /// Functions before the tests that have a body. An inner function counts for itself and for the outer one.
+    /// Returns the functions that have a body, excluding tests. A nested function is listed separately, and also counts
+    /// towards the length of the outer one.
     pub fn functions(&self) -> Vec<Function> {
         let code = self.before_tests();
         let mut found = Vec::new();
@@ -49,7 +51,7 @@ impl Source {
             let rest = code[at + 2..].trim_start();
             let name: String = rest.chars().take_while(|&c| is_word(c)).collect();
             if name.is_empty() {
-                continue; // a function pointer's type
+                continue; // A function pointer type has no name.
             }
             if let Some(end) = body_end(&code[at..]) {
                 found.push(Function {
@@ -63,7 +65,7 @@ impl Source {
     }
 }
 
-/// Offsets at which `word` stands as a word of its own (it may hold `::`, and then must begin a path).
+/// Returns the offsets at which `word` occurs as a whole word. If it contains `::`, it must begin a path.
 pub fn words(code: &str, word: &str) -> Vec<usize> {
     code.match_indices(word)
         .map(|(at, _)| at)
@@ -75,7 +77,7 @@ pub fn words(code: &str, word: &str) -> Vec<usize> {
         .collect()
 }
 
-/// Every path that the `use` items of `code` bring in, written out, with the item's offset.
+/// Returns the full path of everything that the `use` items in `code` import, with the offset of each item.
 pub fn uses(code: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     for at in words(code, "use") {
@@ -133,7 +135,7 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// Where the tests begin: a `#[cfg(test)]` whose item is a module.
+/// Returns the offset at which the tests begin: the first `#[cfg(test)]` whose item is a module.
 fn tests_start(code: &str) -> Option<usize> {
     code.match_indices("#[cfg(test)]").map(|(at, _)| at).find(|&at| {
         let item = code[at + "#[cfg(test)]".len()..].trim_start();
@@ -141,13 +143,13 @@ fn tests_start(code: &str) -> Option<usize> {
     })
 }
 
-/// Where the body of the function that `code` begins with ends; none if it is declared only.
+/// Returns the end offset of the function at the start of `code`, or `None` if it has no body.
 fn body_end(code: &str) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, c) in code.char_indices() {
         match c {
             ';' if depth == 0 => return None,
-            // `[u8; 4]` in a signature is no end of it.
+            // Track brackets, so that the `;` of `[u8; 4]` in a signature is not taken for the end.
             '{' | '[' | '(' => depth += 1,
             ']' | ')' => depth = depth.saturating_sub(1),
             '}' => {
@@ -162,7 +164,7 @@ fn body_end(code: &str) -> Option<usize> {
     None
 }
 
-/// Blanks comments and the insides of string and character literals.
+/// Replaces comments, string literals and character literals with spaces.
 fn blank(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -180,7 +182,7 @@ fn blank(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// The end of the comment or literal that begins at `at`; `at` itself if none does.
+/// Returns the end of the comment or literal that begins at `at`, or `at` if none begins there.
 fn literal_end(bytes: &[u8], at: usize) -> usize {
     let rest = &bytes[at..];
     let in_word = at > 0 && is_word(char::from(bytes[at - 1]));
@@ -226,7 +228,8 @@ fn string(rest: &[u8]) -> usize {
     rest.len()
 }
 
-/// `prefix` is the length of `r` or `br`. Gives 0 for a raw identifier such as `r#type`.
+/// Returns the length of a raw string literal, or 0 for a raw identifier such as `r#type`. `prefix` is the length of
+/// `r` or `br`.
 fn raw_string(rest: &[u8], prefix: usize) -> usize {
     let hashes = rest[prefix..].iter().take_while(|&&b| b == b'#').count();
     if rest.get(prefix + hashes) != Some(&b'"') {
@@ -241,7 +244,7 @@ fn raw_string(rest: &[u8], prefix: usize) -> usize {
         .map_or(rest.len(), |found| start + found + end.len())
 }
 
-/// Gives 0 for a lifetime.
+/// Returns the length of a character literal, or 0 for a lifetime.
 fn character(rest: &[u8]) -> usize {
     if rest.get(1) == Some(&b'\\') {
         return rest
@@ -250,7 +253,7 @@ fn character(rest: &[u8]) -> usize {
             .position(|&b| b == b'\'')
             .map_or(0, |found| found + 4);
     }
-    // One character of up to four bytes, then the closing quote; a lifetime has none there.
+    // A literal has a closing quote after one character of up to four bytes. A lifetime does not.
     let width = rest.get(1).map_or(0, |&first| match first {
         0xf0.. => 4,
         0xe0.. => 3,

@@ -1,4 +1,5 @@
-//! Lengths of files and functions, names of files, paths and links in texts, and limits that no test meets.
+//! Checks the lengths of files and functions, file names, the paths and links in documents, and that every limit is
+//! tested.
 
 mod exemptions;
 mod limits;
@@ -14,15 +15,15 @@ use crate::source::Source;
 use exemptions::Exemptions;
 use limits::Limits;
 
-/// Lines that a file may have before its tests.
+/// The maximum number of lines in a file, excluding its tests.
 const FILE_LINES_MAX: usize = 800;
-/// Lines that a function may have.
+/// The maximum number of lines in a function.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Names that say nothing of what is in a file.
+/// File and directory names that are too vague to be allowed.
 const EMPTY_NAMES: [&str; 8] = [
     "utils", "util", "common", "helpers", "helper", "misc", "shared", "stuff",
 ];
-/// Beginnings of paths that exist on somebody's machine only, put together here so that this file names none.
+/// Prefixes of machine-specific paths. They are concatenated so that this file does not contain them.
 const PRIVATE_PATHS: [&str; 5] = [
     concat!("/ho", "me/"),
     concat!("/ro", "ot/"),
@@ -31,7 +32,7 @@ const PRIVATE_PATHS: [&str; 5] = [
     concat!("C:\\Us", "ers\\"),
 ];
 
-/// Everything that is out of order.
+/// Returns all problems found in the repository.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let mut exemptions = Exemptions::read(root)?;
     let mut limits = Limits::read(root)?;
@@ -100,7 +101,7 @@ fn check_private_paths(path: &str, bytes: &[u8]) -> Vec<String> {
         .collect()
 }
 
-/// Every path between backticks in ARCHITECTURE.md exists.
+/// Checks that every path in backticks in ARCHITECTURE.md exists.
 fn check_architecture(root: &Path, text: &str) -> Vec<String> {
     paths_named(text)
         .into_iter()

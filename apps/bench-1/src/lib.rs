@@ -1,8 +1,8 @@
-//! The smallest application that does something, for `seachange bench`: each command is one write.
+//! A minimal application for `seachange bench`, in which each command is one write.
 
 use sdk::{Application, Command, Context, Refusal, Reply};
 
-/// Bytes at the start of a command that are the key; the rest is the document.
+/// The length of the key at the start of a command's payload. The rest of the payload is the document.
 pub const KEY_BYTES: usize = 16;
 
 /// The application.

@@ -1,7 +1,8 @@
-//! Collections of JSON documents, for those who need no code of their own.
+//! The built-in document store: collections of JSON documents, for users who need no application code.
 //!
-//! Each collection is a table, and the manifest's `[config]` has the rules of each ([`rules::Rules`]). The node that is asked for another
-//! collection plans the next manifest of this same module: so its indexes and rules change as those of any other table do.
+//! Each collection is a table, and the manifest's `[config]` section holds its rules ([`rules::Rules`]). To create or
+//! change a collection, a node plans an upgrade to a new manifest with the same module. A collection's indexes and
+//! rules therefore change in the same way as those of any other table.
 
 mod dropped;
 mod duplicate_keys;
@@ -27,13 +28,14 @@ use write::Write;
 pub struct Documents;
 sdk::export!(Documents);
 
-/// Payload of command `write`: all of them are applied, or none is.
+/// Payload of the command `write`. The writes are applied atomically.
 #[derive(Deserialize)]
 struct Writes {
     writes: Vec<Write>,
 }
 
-/// Payload of command `clear`: deletes some of a collection's documents with all that is kept of them, and says whether there was any.
+/// Payload of the command `clear`, which deletes one page of a collection's documents, files or versions, and replies
+/// whether it deleted anything.
 #[derive(Deserialize)]
 struct Clear {
     collection: String,

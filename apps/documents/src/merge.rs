@@ -1,4 +1,4 @@
-//! Merge patches (RFC 7396). What is not patched stays as it was written, to the last digit.
+//! JSON merge patches (RFC 7396). Values that are not patched keep their exact original text.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +8,10 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 
-/// The document with the patch in it.
+/// Returns `document` with `patch` applied.
 ///
 /// # Errors
-/// What is no JSON: neither was, then.
+/// Fails only if the document or the patch is not valid JSON.
 pub fn merged(document: Option<&str>, patch: &RawValue) -> serde_json::Result<Box<RawValue>> {
     if !patch.get().starts_with('{') {
         return Ok(patch.to_owned());
@@ -94,7 +94,7 @@ impl Serialize for Members {
 mod tests {
     use super::*;
 
-    /// The examples of RFC 7396, appendix A, and numbers that no computer counts with.
+    /// The examples of RFC 7396, appendix A, and numbers that exceed native precision.
     #[test]
     fn a_patch_does_what_the_rfc_says() {
         for (document, patch, expected) in [

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::page::{self, Page, Range};
 use crate::{schema, strict};
 
-/// Documents that one response lists.
+/// The maximum number of documents that one response lists.
 const LISTED_MAX: usize = 10;
 
 /// The query's payload.

@@ -4,13 +4,13 @@ use sdk::Context;
 
 use crate::stored::Stored;
 
-/// Rows of one page.
+/// The maximum number of rows in a page.
 pub const ROWS_MAX: usize = 500;
-/// Bytes of one page. A larger row fills a page alone.
+/// The maximum size of a page in bytes. A larger row is returned as a single-row page.
 const BYTES_MAX: usize = 256 << 10;
 /// Rows to request from the host at once. The host charges for every row that it reads, even if the page is full.
 const SCAN_ROWS: u32 = 16;
-/// Bytes of files whose expiry time one call changes. The SDK reads a file to change its expiry time.
+/// The total size of the files whose expiry time one call may change. The SDK reads a file to change its expiry time.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The first character of a cursor whose other characters each stand for one byte.
 const ESCAPE: char = char::REPLACEMENT_CHARACTER;

@@ -1,4 +1,4 @@
-//! What a collection keeps and takes, as the manifest's `[config]` says under its name.
+//! A collection's validation and retention rules, which are stored under its name in the manifest's `[config]` section.
 
 use sdk::{Context, Refusal};
 use serde::Deserialize;
@@ -9,16 +9,16 @@ use crate::stored::check_name;
 /// The rules of a collection.
 #[derive(Debug, Default, Deserialize)]
 pub struct Rules {
-    /// What its documents look like.
+    /// The JSON Schema that documents must satisfy.
     #[serde(default, deserialize_with = "crate::strict::optional_value")]
     pub schema: Option<Value>,
-    /// So many earlier versions of each are kept.
+    /// The number of earlier versions to retain for each document.
     #[serde(default)]
     pub versions: Option<u64>,
-    /// Earlier versions are kept for so long.
+    /// The time for which earlier versions are retained.
     #[serde(default)]
     pub versions_for_ms: Option<u64>,
-    /// Documents are deleted so long after they were written.
+    /// The time after its last write at which a document expires.
     #[serde(default)]
     pub expire_after_ms: Option<u64>,
     /// Whether the collection was dropped permanently, and is being deleted.
@@ -33,7 +33,7 @@ impl Rules {
         Ok(context.config(collection)?.unwrap_or_default())
     }
 
-    /// Whether earlier versions are kept.
+    /// Returns whether earlier versions are retained.
     pub fn keep_versions(&self) -> bool {
         self.versions.is_some_and(|versions| versions > 0) || self.versions_for_ms.is_some()
     }

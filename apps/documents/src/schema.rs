@@ -1,12 +1,12 @@
-//! JSON Schema (2020-12): the part of it that says what documents may be without regular expressions or other files. A schema with anything
-//! else is refused, so that nobody relies on what is not looked at.
+//! A subset of JSON Schema 2020-12, without regular expressions or external references. A schema with unsupported
+//! keywords is refused, so that users cannot rely on constraints that are not enforced.
 
 use std::cmp::Ordering;
 
 use sdk::Refusal;
 use serde_json::{Map, Number, Value};
 
-/// What only tells people something.
+/// Keywords that are accepted but do not affect validation.
 const ANNOTATIONS: [&str; 11] = [
     "$schema",
     "$id",
@@ -20,7 +20,7 @@ const ANNOTATIONS: [&str; 11] = [
     "deprecated",
     "readOnly",
 ];
-/// What is looked at.
+/// Keywords that are enforced.
 const KEYWORDS: [&str; 22] = [
     "$ref",
     "type",
@@ -45,10 +45,10 @@ const KEYWORDS: [&str; 22] = [
     "allOf",
     "not",
 ];
-/// The longest chain of references that is followed for one value. It ends cycles.
+/// The longest chain of references that is followed for one value. This limit breaks cycles.
 const REFERENCES_MAX: usize = 32;
 
-/// Refuses a schema that says what is not looked at.
+/// Refuses a schema that is invalid or uses unsupported keywords.
 pub fn check(schema: &Value) -> Result<(), Refusal> {
     check_at(schema, schema, "")
 }
@@ -115,10 +115,10 @@ fn check_at(root: &Value, schema: &Value, at: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether a document fits.
+/// Validates a document against a schema.
 ///
 /// # Errors
-/// The first thing that does not, for people.
+/// Returns a human-readable description of the first violation.
 pub fn validate(schema: &Value, document: &Value) -> Result<(), String> {
     let root = schema;
     Place { root, depth: 0 }.fits(schema, document, "")
@@ -174,7 +174,7 @@ impl Place<'_> {
         if let Some(schemas) = members.get("anyOf").and_then(Value::as_array) {
             let mut refusals = schemas.iter().filter_map(|schema| self.fits(schema, value, at).err());
             let first = refusals.next();
-            // All of them refuse it.
+            // The value fails only if every alternative rejects it.
             if first.is_some() && refusals.count() + 1 == schemas.len() {
                 return Err(first.unwrap_or_default());
             }
@@ -239,7 +239,7 @@ impl Place<'_> {
     }
 }
 
-/// One name or a list of them; none for what is no name.
+/// Returns the names in a `type` keyword, which is one name or a list. An item that is not a string yields `None`.
 fn types_of(types: &Value) -> impl Iterator<Item = Option<&str>> {
     let (one, many) = match types {
         Value::Array(many) => (None, &many[..]),
@@ -256,7 +256,7 @@ fn is_of(value: &Value, name: &str) -> bool {
     match name {
         "null" => value.is_null(),
         "boolean" => value.is_boolean(),
-        // 1.0 is one too.
+        // 1.0 also counts as an integer.
         "integer" => value.as_f64().is_some_and(|number| number.fract() == 0.0),
         "number" => value.is_number(),
         "string" => value.is_string(),
@@ -276,7 +276,7 @@ fn compare(one: &Number, other: &Number) -> Ordering {
     rounded.then_with(|| integer(one).cmp(&integer(other)))
 }
 
-/// Numbers are the same whatever they are written like.
+/// Returns whether two values are equal, comparing numbers by value regardless of their notation.
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => compare(one, other).is_eq(),
@@ -292,7 +292,7 @@ fn is_same(one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Returns whether a reference names a place that holds a schema, and that [`check`] therefore visits.
+/// Returns whether a reference points to a location that holds a schema, and that [`check`] therefore visits.
 fn is_schema_location(reference: &Value) -> bool {
     let mut segments = reference.as_str().unwrap_or_default().split('/').skip(1);
     while let Some(keyword) = segments.next() {
@@ -313,7 +313,7 @@ fn has_reference(schema: &Value) -> bool {
     }
 }
 
-/// What `#/…` refers to.
+/// Resolves a `#/…` reference within the root schema.
 fn resolve<'s>(root: &'s Value, reference: &Value) -> Option<&'s Value> {
     root.pointer(reference.as_str()?.strip_prefix('#')?)
 }

@@ -1,11 +1,11 @@
-//! Documents as they lie in their tables.
+//! The stored format of documents.
 
 use sdk::{Blob, Context, Refusal};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::page::{self, Page, Range, Row};
 
-/// The table of what documents were before.
+/// The table of earlier versions of documents.
 pub const HISTORY: &str = "history";
 /// The table of the chunks of files.
 const PIECES: &str = "pieces";
@@ -14,19 +14,19 @@ pub const KEY_BYTES_MAX: usize = 1 << 10;
 /// The host's limit on the length of a row.
 const ROW_BYTES_MAX: usize = 1 << 20;
 
-/// A row: the document, and what is known of it.
+/// A row: a document and its metadata.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Stored {
-    /// How often it was written.
+    /// The version number, which increases with each write.
     pub version: u64,
-    /// What no other state of it has, in whatever collection.
+    /// A random tag that identifies this state of the document, across all collections.
     pub etag: String,
-    /// When it was written, by the time of the log.
+    /// The log time of the last write.
     pub changed_ms: u64,
     /// The JSON text as it was sent. Serde sees `null` in its place: see [`locate_document`].
     #[serde(serialize_with = "placeholder", skip_deserializing)]
     pub document: String,
-    /// What it is instead, if that is no JSON.
+    /// The file, if the value is not JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<Blob>,
     /// The expiry time that the client set. It records the origin of the row's expiry time, which the host stores.
@@ -138,7 +138,7 @@ pub fn check_name(collection: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Keeps a value until a time; none: until it is deleted.
+/// Retains a file until `until`, or until it is deleted if that is `None`.
 pub fn keep(value: &Blob, context: &mut Context<'_>, until: Option<u64>) -> Result<(), Refusal> {
     match until {
         Some(until) => value.keep_until(context, until),

@@ -195,7 +195,7 @@ fn values_lie_in_pieces_that_go_with_them() {
         code(write(&mut host, "merge", "dune", &json!({"document": {}}))),
         "invalid_document"
     );
-    // One version before is kept, with its pieces.
+    // One earlier version is retained, with its chunks.
     write(&mut host, "replace", "dune", &json!({"document": 1})).unwrap();
     assert_eq!(pieces(&host), 2);
     write(&mut host, "replace", "dune", &json!({"document": 2})).unwrap();

@@ -9,7 +9,7 @@ use crate::stored::{self, HISTORY, KEY_BYTES_MAX, Stored, keep};
 
 /// The command that [`extend`] implements.
 pub const EXTEND: &str = "extend_versions";
-/// Hexadecimal digits of the version number at the end of a key.
+/// The number of hexadecimal digits in the version number at the end of a key.
 const VERSION_DIGITS: usize = 16;
 
 /// Returns the common prefix of the keys of a document's versions. An id that is too long for a key is replaced by its 128-bit

@@ -1,4 +1,4 @@
-//! One document written.
+//! Writing a single document.
 
 use sdk::{Blob, Context, Refusal};
 use serde::{Deserialize, Serialize};
@@ -9,31 +9,32 @@ use crate::rules::Rules;
 use crate::stored::{KEY_BYTES_MAX, Stored, keep};
 use crate::{duplicate_keys, expiry, schema, strict, versions};
 
-/// Bytes of documents that one call scans for duplicate keys. Scanning more than twice as much can exhaust its fuel, which would
-/// make the largest documents impossible to replace. The document routes check documents of every size before they send a command.
+/// The total size of the documents that one call scans for duplicate keys. Scanning more than twice as much can exhaust
+/// its fuel, which would make the largest documents impossible to replace. The document routes check documents of every
+/// size before they send a command.
 const SCANNED_BYTES_MAX: usize = 256 << 10;
 
-/// What is to be done to a document.
+/// A write operation on one document.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Write {
-    /// Where it is.
+    /// The collection's name.
     collection: String,
-    /// Its id; left out, a new document gets one.
+    /// The document's id. If it is omitted, an id is generated.
     #[serde(default)]
     id: Option<String>,
-    /// How it is written.
+    /// The kind of write.
     how: How,
     /// The document, or the patch.
     #[serde(default)]
     document: Option<Box<RawValue>>,
-    /// What it is instead, if that is no JSON.
+    /// The file, if the value is not JSON.
     #[serde(default)]
     value: Option<Blob>,
-    /// Only if it is in one of these states; `*`: only if it is there.
+    /// A precondition: the document must have one of these ETags. `*` matches any existing document.
     #[serde(default)]
     if_match: Option<Vec<String>>,
-    /// When it is to be deleted.
+    /// An explicit expiry time, in milliseconds since the Unix epoch.
     #[serde(default)]
     expires_at_ms: Option<u64>,
 }
@@ -41,17 +42,17 @@ pub struct Write {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum How {
-    /// It must not be there yet.
+    /// Creates the document, which must not exist yet.
     Create,
-    /// Over the one that may be there.
+    /// Creates the document, or replaces the existing one.
     Replace,
-    /// By a merge patch.
+    /// Applies a merge patch.
     Merge,
-    /// Away with it.
+    /// Deletes the document.
     Delete,
 }
 
-/// What came of a write.
+/// The result of a write.
 #[derive(Debug, Serialize)]
 pub struct Written {
     id: String,
@@ -98,7 +99,7 @@ impl Write {
         let id = match self.id.take() {
             Some(id) if !id.is_empty() => id,
             Some(_) => return Err(invalid("its id is empty")),
-            // In the order in which they were made, mostly.
+            // Generated ids sort roughly by creation time.
             None => format!("{:011x}-{:010x}", context.time_ms(), context.random() & 0xff_ffff_ffff),
         };
         let before = Stored::get(context, collection, &id)?;
@@ -125,7 +126,7 @@ impl Write {
         let document = self.document(before.as_ref(), rules)?;
         let explicit = match (self.expires_at_ms, &before) {
             (Some(at_ms), _) => Some(expiry::check_explicit(at_ms)?),
-            // A patch changes only what it names.
+            // A patch changes only the fields that it names, so it preserves an explicit expiry time.
             (None, Some(before)) if self.how == How::Merge => {
                 let current = context.table::<Stored>(collection).expires_at(&id);
                 current.filter(|at_ms| expiry::is_explicit(context, collection, rules, before, *at_ms))
@@ -165,7 +166,7 @@ impl Write {
         })
     }
 
-    /// Refuses a write of a document that is not in the state that is meant.
+    /// Refuses the write if the document's current state violates its preconditions.
     fn check_state(&self, collection: &str, id: &str, before: Option<&Stored>) -> Result<(), Refusal> {
         let is_meant = self.if_match.as_ref().is_none_or(|states| {
             let is_it = |before: &Stored| states.iter().any(|state| *state == "*" || *state == before.etag);
@@ -190,7 +191,7 @@ impl Write {
         }
     }
 
-    /// What is to be written.
+    /// Returns the JSON text to store, after applying any patch and validating the result.
     fn document(&mut self, before: Option<&Stored>, rules: &Rules) -> Result<String, Refusal> {
         if self.value.is_some() {
             return Ok("null".to_owned());

@@ -1,35 +1,35 @@
-//! Version 2 of the flights: late is twice as late as in version 1, and flights are counted by route too, from the switch
-//! to this version on. Airports keep their shape.
+//! Version 2 of the flights example. It doubles the threshold for late flights, and also counts flights by route,
+//! starting at the switch to this version. The `airports` table keeps its shape.
 
 use sdk::{Application, Command, Context, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 
-/// A flight is late when its delay is more than this.
+/// A flight is late if its delay exceeds this number of minutes.
 const LATE_MINUTES: i64 = 30;
-/// Bytes of an airport's code.
+/// The maximum length of an airport code, in bytes.
 const CODE_BYTES_MAX: usize = 16;
 
 /// The application.
 pub struct Flights;
 sdk::export!(Flights);
 
-/// Payload of command `flight`: one line of the data set, whose distance is passed over.
+/// Payload of the command `flight`: one record of the data set. Its distance is ignored.
 #[derive(Deserialize)]
 struct Flight {
     date: String,
-    /// Minutes; below zero when it was early.
+    /// The delay in minutes, which is negative for an early flight.
     delay: i64,
     origin: String,
     destination: String,
 }
 
-/// A document of table `airports`, under the code of the airport that the flights left; or of table `routes`, under
+/// A document of the table `airports`, keyed by the code of the departure airport, or of the table `routes`, keyed by
 /// `ORIGIN-DESTINATION`.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delays {
-    /// How many flights.
+    /// The number of flights.
     pub flights: u64,
-    /// The sum of their delays; those below zero (early) are counted as they are.
+    /// The sum of their delays, including the negative delays of early flights.
     pub delay_minutes: i64,
 }
 
@@ -51,7 +51,7 @@ impl Application for Flights {
     }
 }
 
-/// Replies with the document of the origin after this flight.
+/// Counts a flight, and replies with the updated document of its origin.
 fn flight(context: &mut Context<'_>, flight: &Flight) -> Result<Reply, Refusal> {
     for code in [&flight.origin, &flight.destination] {
         if code.is_empty() || code.len() > CODE_BYTES_MAX {

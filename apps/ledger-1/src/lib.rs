@@ -1,22 +1,22 @@
-//! Version 1 of the ledger: accounts with a balance in cents, and transfers between them. The sum of all balances changes
-//! by nothing but the opening of accounts.
+//! Version 1 of the ledger example: accounts with a balance in cents, and transfers between them. Only opening an
+//! account changes the sum of all balances.
 
 use sdk::{Application, Command, Context, Query, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 
-/// Bytes of an account's id.
+/// The maximum length of an account id, in bytes.
 const ID_BYTES_MAX: usize = 128;
 
 /// The application.
 pub struct Ledger;
 sdk::export!(Ledger);
 
-/// A document of table `accounts`, shape 1, under the account's id.
+/// A document of the table `accounts`, in shape 1, keyed by account id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// Whose it is.
+    /// The owner's name.
     pub owner: String,
-    /// Cents.
+    /// The balance in cents.
     pub balance: i64,
 }
 
@@ -37,7 +37,7 @@ struct Transfer {
     amount: i64,
 }
 
-/// Event on stream `ledger.transfers`, keyed by the account that paid.
+/// An event on the stream `ledger.transfers`, keyed by the paying account.
 #[derive(Serialize)]
 struct Transferred<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,27 +47,27 @@ struct Transferred<'a> {
     amount: i64,
 }
 
-/// Reply to `transfer`: both balances after it.
+/// The reply to `transfer`: both balances after the transfer.
 #[derive(Serialize)]
 struct Balances {
     from: i64,
     to: i64,
 }
 
-/// Payload of query `total`; may be left out. A ledger that is too large for the fuel of one query is summed up page by
-/// page: `limit` accounts after the id `after`.
+/// The optional payload of the query `total`. A ledger that is too large for one query's fuel is summed in pages of
+/// `limit` accounts, starting after the id `after`.
 #[derive(Default, Deserialize)]
 struct Page {
     after: Option<String>,
     limit: Option<usize>,
 }
 
-/// Answer to query `total`.
+/// The reply to the query `total`.
 #[derive(Default, Serialize)]
 struct Total {
     accounts: usize,
     balance: i64,
-    /// Where the next page begins: the `after` to ask with. None: this was the last.
+    /// The value of `after` for the next page, or `None` if this is the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
@@ -146,7 +146,7 @@ fn total(context: &mut Context<'_>, page: Page) -> Result<Reply, Refusal> {
     let mut accounts = context.table::<Account>("accounts");
     let mut scan = accounts.scan().limit(limit);
     if let Some(after) = page.after {
-        // The first key behind it.
+        // Appending a zero byte gives the smallest key greater than `after`.
         scan = scan.start(after + "\0");
     }
     let mut total = Total::default();

@@ -1,35 +1,35 @@
 use sdk::Refusal;
 use serde::{Deserialize, Serialize};
 
-/// The one currency so far, and that of all balances of shape 1.
+/// The only supported currency. All balances in shape 1 implicitly use it.
 const CURRENCY: &str = "USD";
 
-/// A document of table `accounts`, shape 2, under the account's id.
+/// A document of the table `accounts`, in shape 2, keyed by account id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// What stands before the last blank of the owner's name; `null` for a name without a blank, which is not the same
-    /// as the empty text before a blank that comes first. So every name of shape 1 comes back as it was.
+    /// The part of the owner's name before the last space. It is `null` if the name has no space, and empty if the
+    /// name's only space is at the start. This distinction lets every name be converted back to shape 1 unchanged.
     pub first: Option<String>,
-    /// What stands after the last blank, or the whole name.
+    /// The part of the name after the last space, or the whole name if it has no space.
     pub last: String,
-    /// What the account holds.
+    /// The account's balance.
     pub balance: Balance,
 }
 
 /// An amount of money.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Balance {
-    /// Cents.
+    /// The amount in cents.
     pub amount: i64,
-    /// ISO 4217.
+    /// An ISO 4217 currency code.
     pub currency: String,
 }
 
 impl Balance {
-    /// Adds cents.
+    /// Adds `amount` cents.
     ///
     /// # Errors
-    /// The sum cannot be held.
+    /// Refuses if the sum overflows.
     pub fn add(&mut self, amount: i64) -> Result<(), Refusal> {
         self.amount = self.amount.checked_add(amount).ok_or_else(crate::too_large)?;
         Ok(())
@@ -44,7 +44,7 @@ pub(crate) struct Shape1 {
 }
 
 impl Account {
-    /// An account of an owner whose name is still in one piece, with a balance in cents.
+    /// Creates an account from the owner's full name and a balance in cents.
     #[must_use]
     pub fn new(owner: &str, balance: i64) -> Self {
         let (first, last) = match owner.rsplit_once(' ') {
@@ -61,15 +61,16 @@ impl Account {
         }
     }
 
-    /// Up.
+    /// Converts a document up from shape 1.
     pub(crate) fn from_shape_1(old: Shape1) -> Self {
         Account::new(&old.owner, old.balance)
     }
 
-    /// Down, the inverse of up for every document that this version writes.
+    /// Converts a document down to shape 1. This is the inverse of `from_shape_1` for every document that this version
+    /// writes.
     ///
     /// # Errors
-    /// Shape 1 has no place for another currency.
+    /// Refuses if the balance has another currency, which shape 1 cannot represent.
     pub(crate) fn into_shape_1(self) -> Result<Shape1, Refusal> {
         if self.balance.currency != CURRENCY {
             return Err(Refusal::coded(

@@ -1,6 +1,6 @@
-//! Version 2 of the ledger: an account's owner has a first and a last name, its balance a currency, and each transfer pays
-//! a fee of one cent into the account `fees`, so that the sum of all balances stays. Accounts of version 1 are reshaped as
-//! they are read.
+//! Version 2 of the ledger example. An account's owner has a first and a last name, and its balance has a currency.
+//! Each transfer pays a fee of one cent into the account `fees`, so the sum of all balances stays constant. Accounts
+//! written by version 1 are converted when they are read.
 
 mod account;
 
@@ -9,12 +9,12 @@ pub use account::{Account, Balance};
 use sdk::{Application, Command, Context, Migration, Query, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 
-/// Bytes of an account's id.
+/// The maximum length of an account id, in bytes.
 const ID_BYTES_MAX: usize = 128;
-/// Cents that each transfer pays.
+/// The fee for each transfer, in cents.
 const FEE: i64 = 1;
-/// The account that fees go to. It is opened by the first of them, and an account like any other: a transfer from or to
-/// it pays its fee too.
+/// The account that receives fees. The first fee creates it. It is otherwise an ordinary account, so transfers to or
+/// from it also pay the fee.
 const FEES: &str = "fees";
 
 /// The application.
@@ -39,7 +39,7 @@ struct Transfer {
     amount: i64,
 }
 
-/// Event on stream `ledger.transfers`, keyed by the account that paid.
+/// An event on the stream `ledger.transfers`, keyed by the paying account.
 #[derive(Serialize)]
 struct Transferred<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,7 +50,7 @@ struct Transferred<'a> {
     fee: i64,
 }
 
-/// Reply to `transfer`: both balances after it, and what it cost.
+/// The reply to `transfer`: both balances after the transfer, and the fee.
 #[derive(Serialize)]
 struct Balances {
     from: i64,
@@ -65,7 +65,7 @@ struct Page {
     limit: Option<usize>,
 }
 
-/// Answer to query `total`, as in version 1.
+/// The reply to the query `total`, as in version 1.
 #[derive(Default, Serialize)]
 struct Total {
     accounts: usize,
@@ -166,7 +166,7 @@ fn total(context: &mut Context<'_>, page: Page) -> Result<Reply, Refusal> {
     let mut accounts = context.table::<Account>("accounts");
     let mut scan = accounts.scan().limit(limit);
     if let Some(after) = page.after {
-        // The first key behind it.
+        // Appending a zero byte gives the smallest key greater than `after`.
         scan = scan.start(after + "\0");
     }
     let mut total = Total::default();

@@ -104,7 +104,7 @@ fn what_goes_up_comes_down_again_byte_for_byte() {
     ] {
         for balance in [0, 1050, -3, i64::MAX] {
             let old = json!({"owner": owner, "balance": balance});
-            // In the order in which version 1 writes its fields.
+            // Use the field order in which version 1 writes.
             let old = format!(r#"{{"owner":{},"balance":{balance}}}"#, old["owner"]);
             let new = migrate(1, 2, &old).expect("up");
             assert_eq!(migrate(2, 1, &new).expect("down"), old);

@@ -1,6 +1,7 @@
-//! Version 3 of the ledger, broken on purpose: it is version 2, but traps on transfers whose amount is a multiple of 13, and
-//! on accounts of version 1 whose balance is one: it cannot read a state that only some histories produce.
-//! Tests use it to see that a trap leaves nothing behind and that such a version can be taken back.
+//! Version 3 of the ledger example, which is deliberately broken. It behaves like version 2, but traps on transfers
+//! whose amount is a multiple of 13. It also traps when it converts a version 1 account whose balance is a multiple of
+//! 13, so it fails only on some stored data. Tests use it to verify that a trap has no effect, and that such a version
+//! can be reverted.
 
 use sdk::{Application, Command, Context, Migration, Query, Refusal, Reply};
 use serde::Deserialize;
@@ -9,13 +10,13 @@ use serde::Deserialize;
 pub struct Ledger;
 sdk::export!(Ledger);
 
-/// What the fault looks at in the payload of command `transfer`.
+/// The field of the `transfer` payload that triggers the first bug.
 #[derive(Deserialize)]
 struct Transfer {
     amount: i64,
 }
 
-/// What it looks at in an account of version 1.
+/// The field of a version 1 account that triggers the second bug.
 #[derive(Deserialize)]
 struct Account {
     balance: i64,
@@ -27,7 +28,7 @@ impl Application for Ledger {
             "transfer" => command.json::<Transfer>()?.amount,
             _ => 1,
         };
-        // After the work is done, so that there is something to undo.
+        // Trap after the transfer has been made, so that there are writes to discard.
         let reply = ledger_2::Ledger.apply(context, command)?;
         assert!(amount % 13 != 0, "the first fault that this version is for");
         Ok(reply)
@@ -66,7 +67,7 @@ mod tests {
         let trapped = catch_unwind(AssertUnwindSafe(|| host.apply(&Ledger, "transfer", &transfer(26))));
         assert!(trapped.is_err());
         assert_eq!(host.rows("accounts"), before);
-        // One that is refused anyway never comes to the fault.
+        // A transfer that is refused never reaches the bug.
         assert!(host.apply(&Ledger, "transfer", &transfer(1300)).is_err());
     }
 

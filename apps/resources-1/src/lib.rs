@@ -1,4 +1,4 @@
-//! Version 1 of a cloud's resources: each is one document, properties and all.
+//! Version 1 of the cloud resources example, in which each resource is one document that includes its properties.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 pub struct Resources;
 sdk::export!(Resources);
 
-/// A document of table `resources`, under the resource's id.
+/// A document of the table `resources`, keyed by resource id.
 #[derive(Debug, Serialize, Deserialize)]
 struct Resource {
     kind: String,
-    /// How often its properties were set.
+    /// The number of times that a property was set.
     revision: u64,
     properties: BTreeMap<String, String>,
 }
 
-/// One of the resources that command `import` brings.
+/// One resource in the payload of the command `import`.
 #[derive(Deserialize)]
 struct Import {
     id: String,

@@ -1,4 +1,5 @@
-//! Version 2 of a cloud's resources: their properties lie in a table of their own, so that a list of resources reads none of them.
+//! Version 2 of the cloud resources example. Properties are stored in a separate table, so that listing resources does
+//! not read them.
 
 use std::collections::BTreeMap;
 
@@ -9,31 +10,31 @@ use serde::{Deserialize, Serialize};
 pub struct Resources;
 sdk::export!(Resources);
 
-/// A document of table `resources`, under the resource's id.
+/// A document of the table `resources`, keyed by resource id.
 #[derive(Debug, Serialize, Deserialize)]
 struct Resource {
     kind: String,
-    /// How often its properties were set.
+    /// The number of times that a property was set.
     revision: u64,
-    /// When that was last. Version 1 does not know it, and leaves it as it is.
+    /// The time at which a property was last set. Version 1 does not have this field, and preserves it.
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_ms: Option<u64>,
 }
 
-/// A document of table `properties`, under the same id.
+/// A document of the table `properties`, keyed by resource id.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Properties {
     properties: BTreeMap<String, String>,
 }
 
-/// A document of table `files`, under the same id, and payload of command `attach`.
+/// A document of the table `files`, keyed by resource id. It is also the payload of the command `attach`.
 #[derive(Serialize, Deserialize)]
 struct Attached {
     id: String,
     file: Blob,
 }
 
-/// Answer to query `find`, as in version 1.
+/// The reply to the query `find`, as in version 1.
 #[derive(Serialize)]
 struct Found {
     kind: String,
@@ -41,7 +42,7 @@ struct Found {
     properties: BTreeMap<String, String>,
 }
 
-/// One of the resources that command `import` brings.
+/// One resource in the payload of the command `import`.
 #[derive(Deserialize)]
 struct Import {
     id: String,

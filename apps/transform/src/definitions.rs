@@ -1,12 +1,12 @@
-//! Those of jq's functions that are defined in jq itself.
+//! The jq builtins that are defined in jq itself.
 //!
-//! They are kept as text, each by itself, and a program gets those that it names and what these name in turn: to read them
-//! all would cost some ten times what a small program costs otherwise.
+//! Each is stored as separate source text, and a program loads only the definitions that it uses, directly or
+//! indirectly. Parsing all of them would make a small program about ten times as expensive.
 
 use jaq_core::load::{self, parse::Def};
 
-/// A function's name, and its definitions for each number of arguments, after jaq's (MIT licence, see NOTICE.md). Each names
-/// only itself, those above it, and the functions of [`functions`](crate::functions).
+/// Each function's name, with its definitions for every arity, adapted from jaq (MIT licence, see NOTICE.md).
+/// Invariant: a definition refers only to itself, to earlier definitions, and to [`functions`](crate::functions).
 const DEFINITIONS: &[(&str, &str)] = &[
     ("empty", "def empty: {}[] as $x | .;"),
     ("null", "def null: [][0];"),
@@ -19,7 +19,7 @@ const DEFINITIONS: &[(&str, &str)] = &[
     ),
     ("select", "def select(f): if f then . else empty end;"),
     ("tostring", r#"def tostring: "\(.)";"#),
-    // Kinds of values, by their order: null, false, true, numbers, texts, arrays, objects.
+    // Type tests, which rely on the sort order: null, false, true, numbers, strings, arrays, objects.
     ("isboolean", "def isboolean: . == true or . == false;"),
     ("isnumber", r#"def isnumber: . > true and . < "";"#),
     ("isstring", r#"def isstring: . >= "" and . < [];"#),
@@ -54,7 +54,7 @@ const DEFINITIONS: &[(&str, &str)] = &[
     ("abs", "def abs: if . < 0 then - . end;"),
     ("have_literal_numbers", "def have_literal_numbers: true;"),
     ("have_decnum", "def have_decnum: true;"),
-    // One value after the other.
+    // Generators.
     (
         "range",
         "def range($from; $to; $by): if $by == 0 then empty else range_($from; $to; $by) end;
@@ -92,7 +92,7 @@ const DEFINITIONS: &[(&str, &str)] = &[
         "def any(g; cond): isempty(g | cond or empty) | not; def any(cond): any(.[]; cond); def any: any(.[]; .);",
     ),
     ("add", "def add(f): reduce f as $x (null; . + $x); def add: add(.[]);"),
-    // Paths, and changes along them.
+    // Paths and updates.
     (
         "paths",
         "def paths: skip_(1; path(..));
@@ -170,7 +170,7 @@ const DEFINITIONS: &[(&str, &str)] = &[
         "with_entries",
         "def with_entries(f): to_entries | map(f) | from_entries;",
     ),
-    // From one kind into another.
+    // Type conversions.
     (
         "tonumber",
         r#"def tonumber: if isnumber then .
@@ -185,7 +185,7 @@ const DEFINITIONS: &[(&str, &str)] = &[
     ("@text", r#"def @text: "\(.)";"#),
     ("@json", "def @json: tojson;"),
     ("trimstr", "def trimstr($x): ltrimstr($x) | rtrimstr($x);"),
-    // Texts, by regular expressions.
+    // Regular expressions.
     (
         "capture_of_match",
         "def capture_of_match: map(select(.name) | { (.name): .string }) | add + {};",
@@ -232,11 +232,12 @@ const DEFINITIONS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The definitions that a program needs. Whatever looks like a name counts as one, also in a text: one too many does no harm.
+/// Returns the definitions that a program needs. Anything that looks like a name counts as one, even inside a string,
+/// because an extra definition is harmless.
 pub(crate) fn used_by(program: &str) -> Vec<Def<&'static str>> {
     let mut used = [false; DEFINITIONS.len()];
     mark(program, DEFINITIONS.len(), &mut used);
-    // A definition names only those above it, so one pass from the last to the first finds all.
+    // A definition refers only to earlier ones, so one backward pass finds all dependencies.
     for at in (0..DEFINITIONS.len()).rev() {
         if used[at] {
             mark(DEFINITIONS[at].1, at, &mut used);
@@ -249,7 +250,7 @@ pub(crate) fn used_by(program: &str) -> Vec<Def<&'static str>> {
         .collect()
 }
 
-/// Marks those of the first `end` definitions that `text` names.
+/// Marks the definitions that `text` refers to, among the first `end`.
 fn mark(text: &str, end: usize, used: &mut [bool]) {
     for name in names(text) {
         if let Some(at) = DEFINITIONS[..end].iter().position(|(defined, _)| *defined == name) {
@@ -258,7 +259,7 @@ fn mark(text: &str, end: usize, used: &mut [bool]) {
     }
 }
 
-/// Whatever looks like a function's name; fields (`.name`) and variables (`$name`) do not.
+/// Returns every token that looks like a function name. Fields (`.name`) and variables (`$name`) are excluded.
 fn names(text: &str) -> impl Iterator<Item = &str> {
     let mut before = None;
     let parts = text.split_inclusive(|c: char| !(c.is_ascii_alphanumeric() || c == '_' || c == '@'));

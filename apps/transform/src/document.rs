@@ -1,5 +1,5 @@
-//! Documents, strictly as RFC 8259 has them on both sides. What jaq reads and writes by itself is more than that: comments,
-//! `NaN`, keys of any kind.
+//! Reading and writing documents as strict JSON (RFC 8259). jaq itself accepts and produces more than that, such as
+//! comments, `NaN` and non-string keys.
 
 use std::io::Write as _;
 
@@ -7,20 +7,20 @@ use jaq_json::{Num, Val};
 use sdk::Refusal;
 use serde::de::IgnoredAny;
 
-/// Up to here every integer is a floating-point number of its own (2^53).
+/// The limit up to which an `f64` represents every integer exactly (2^53).
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// Reads a document. Numbers that are not computed with stay as they are written.
+/// Parses a document. Numbers keep their original text unless the program computes with them.
 pub(crate) fn read(document: &[u8]) -> Result<Val, Refusal> {
     let refuse = |why: String| Refusal::coded("bad_document", format!("the document is not JSON: {why}"));
     let text = std::str::from_utf8(document)
         .map_err(|error| refuse(format!("it is not UTF-8 after its first {} bytes", error.valid_up_to())))?;
-    // The one is strict, the other keeps what numbers look like.
+    // Parse twice: serde_json is strict, and jaq's parser preserves the text of numbers.
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| refuse(error.to_string()))?;
     jaq_json::read::parse_single(document).map_err(|error| refuse(error.to_string()))
 }
 
-/// Writes a document, without blanks.
+/// Serializes a value as compact JSON.
 pub(crate) fn write(value: &Val) -> Result<Vec<u8>, Refusal> {
     let mut out = Vec::new();
     write_value(value, &mut out).map_err(|what| {
@@ -32,7 +32,7 @@ pub(crate) fn write(value: &Val) -> Result<Vec<u8>, Refusal> {
     Ok(out)
 }
 
-/// What JSON cannot express.
+/// A description of a value that JSON cannot express.
 type Odd = &'static str;
 
 fn write_value(value: &Val, out: &mut Vec<u8>) -> Result<(), Odd> {
@@ -81,7 +81,7 @@ fn write_number(number: &Num, out: &mut Vec<u8>) -> Result<(), Odd> {
     let written = match number {
         Num::Float(value) if value.is_nan() => return Err("NaN"),
         Num::Float(value) if value.is_infinite() => return Err("a number without end"),
-        // As jq does, and so that it can be read as an integer again: 6 / 2 is 3, not 3.0.
+        // Print whole numbers as integers, as jq does: 6 / 2 is 3, not 3.0.
         Num::Float(value) if value.trunc() == *value && value.abs() < EXACT_MAX => write!(out, "{}", *value as i64),
         Num::Dec(digits) => {
             let (sign, digits) = plain(digits);
@@ -92,7 +92,7 @@ fn write_number(number: &Num, out: &mut Vec<u8>) -> Result<(), Odd> {
     written.map_err(|_| "a number that cannot be written")
 }
 
-/// A number's sign and digits without what a program may write and JSON does not allow: `+1.5`, `007.5`.
+/// Splits a number into its sign and digits, removing a leading `+` or zeros (`+1.5`, `007.5`), which jq allows but JSON does not.
 fn plain(digits: &str) -> (&str, &str) {
     let (sign, digits) = match digits.strip_prefix('-') {
         Some(rest) => ("-", rest),

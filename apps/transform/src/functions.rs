@@ -1,5 +1,5 @@
-//! Those of jq's functions that are code: chosen by name from what jaq has, so that a newer jaq brings none unseen, and a few of
-//! our own.
+//! The jq builtins that are implemented in Rust. jaq's are selected by name, so that a newer jaq cannot add any
+//! unnoticed. A few are implemented in this crate.
 
 use jaq_core::native::{Filter as Named, Fun, bome, run, unary, v};
 use jaq_core::{Cv, RunPtr, ValR, ValXs};
@@ -8,7 +8,8 @@ use crate::program::Data;
 use crate::value::Value;
 use crate::{questions, removal, search};
 
-/// What a transform has of jaq's. Left out are `halt` (ends the process) and functions whose results are no JSON.
+/// The jaq builtins that a transform may use. This excludes `halt`, which ends the process, and functions whose results
+/// are not JSON.
 const CHOSEN: &[&str] = &[
     "ascii_downcase",
     "ascii_upcase",
@@ -43,7 +44,8 @@ const CHOSEN: &[&str] = &[
     "utf8bytelength",
 ];
 
-/// Those of them that are more strict in jq: a definition under the usual name asks before it calls.
+/// Builtins that are stricter in jq than in jaq, with their internal names. A definition under the usual name validates
+/// the arguments and then calls the internal function.
 const ASKED_FIRST: [(&str, &str); 4] = [
     ("limit", "limit_"),
     ("range", "range_"),
@@ -51,7 +53,7 @@ const ASKED_FIRST: [(&str, &str); 4] = [
     ("skip", "skip_"),
 ];
 
-/// Every function.
+/// Returns all native functions.
 pub(crate) fn all() -> impl Iterator<Item = Fun<Data>> {
     let theirs = jaq_core::funs()
         .chain(jaq_std::base_funs())
@@ -107,7 +109,7 @@ mod tests {
             let name = asked.map_or(name, |(_, hidden)| hidden);
             assert!(found.contains(name), "{name}");
         }
-        // And eleven of our own.
+        // This crate implements eleven more.
         assert_eq!(found.len(), CHOSEN.len() + 11);
     }
 }

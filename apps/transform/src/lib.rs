@@ -1,7 +1,7 @@
-//! One jq program on one JSON document, as an application: so it is metered and limited like any other, two nodes cannot
-//! disagree on what it gives, and a program that never ends or never stops to grow ends in a trap and not in a node's death.
-//!
-//! It keeps nothing, asks the host for nothing, and provides only those of jq's functions that are the same everywhere: see
+//! An application that runs one jq program on one JSON document. As an application, it
+//! is metered and limited like any other: all nodes get the same result, and a program
+//! that loops or grows forever traps instead of crashing the node. It stores nothing,
+//! makes no host calls, and provides only the deterministic jq builtins. See
 //! [`program`].
 
 #![cfg(feature = "guest")]
@@ -24,11 +24,11 @@ use sdk::{Application, Command, Context, Query, Refusal, Reply};
 use payload::Payload;
 use value::Value;
 
-/// The query that the manifest names.
+/// The query that the manifest declares.
 const QUERY: &str = "transform";
-/// Results of a program that are counted; past it the count is given up.
+/// The number of results after which counting stops.
 const COUNTED_MAX: usize = 100;
-/// Bytes of a program's own error that are shown.
+/// The maximum length of a program's error message, in bytes.
 const ERROR_BYTES_MAX: usize = 1 << 10;
 
 /// The application.
@@ -51,7 +51,7 @@ impl Application for Transform {
     }
 }
 
-/// What the program makes of the document, as JSON without blanks.
+/// Runs the program on the document, and returns the result as compact JSON.
 fn transform(program: &str, document: &[u8]) -> Result<Vec<u8>, Refusal> {
     let filter = program::compile(program)?;
     let input = Value(document::read(document)?);
@@ -79,12 +79,12 @@ fn not_one(count: &str) -> Refusal {
     )
 }
 
-/// The program ended in an error of its own.
+/// Converts a program's runtime error into a refusal.
 fn failed(exception: jaq_core::Exn<'_, Value>) -> Refusal {
     let what = match exception.get_err().map(|error| error.into_val().0) {
         Ok(Val::TStr(text)) => String::from_utf8_lossy(&text).into_owned(),
         Ok(value) => value.to_string(),
-        // `break` out of no label is refused when it is compiled, and nothing else ends a program.
+        // A `break` without a label is rejected at compile time, and nothing else raises a non-error exception.
         Err(_) => "it was broken off".to_owned(),
     };
     let shown = match what.char_indices().take_while(|(at, _)| *at < ERROR_BYTES_MAX).last() {

@@ -1,8 +1,8 @@
 use sdk::Refusal;
 
-/// What the query takes: `u32 length of the program, program` (little-endian), and the document, which is the rest.
+/// The query's payload: the program's length as a little-endian `u32`, the program, and the document.
 ///
-/// The host writes it: `transform::payload` of crate `host` is this layout's other half.
+/// The function `machine::transform` builds this payload.
 pub(crate) struct Payload<'a> {
     pub(crate) program: &'a str,
     pub(crate) document: &'a [u8],

@@ -1,9 +1,9 @@
 use std::fmt;
 
-/// Characters of what stands at a place that are shown.
+/// The maximum number of source characters quoted in an error.
 const SHOWN_MAX: usize = 24;
 
-/// Where in a program something stands, for people: lines and characters count from 1.
+/// A position in a program, for error messages. Lines and columns start at 1.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     line: usize,
@@ -11,7 +11,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Where `part` begins, which is a part of `program`; its end, for whatever is none.
+    /// Returns the position at which `part`, a subslice of `program`, starts. If `part` is not a subslice, returns the end of the program.
     pub(crate) fn of(part: &str, program: &str) -> Place {
         let at = part.as_ptr().addr().checked_sub(program.as_ptr().addr());
         let before = at.and_then(|at| program.get(..at)).unwrap_or(program);
@@ -29,7 +29,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// The beginning of what stands there.
+/// Quotes the beginning of `part` for an error message.
 pub(crate) fn shown(part: &str) -> String {
     let line = part.lines().next().unwrap_or_default();
     match line.char_indices().nth(SHOWN_MAX) {

@@ -1,8 +1,8 @@
-//! From a program's text to what runs.
+//! Compilation of jq programs.
 //!
-//! A program sees its document and nothing else, and gives the same on every node: there is no function that reads a clock, a
-//! time zone, the environment, other inputs or chance, none that writes anywhere, and no module is loaded. Those that are not
-//! there are found here, before anything runs.
+//! A program can access only its document, and gives the same result on every node. No function reads a clock, a time
+//! zone, the environment, other inputs or a random source, no function performs output, and no modules can be loaded.
+//! Uses of unavailable functions are detected at compile time.
 
 use jaq_core::compile::Undefined;
 use jaq_core::load::{self, Arena, File, Loader};
@@ -13,10 +13,11 @@ use crate::place::{Place, shown};
 use crate::value::Value;
 use crate::{definitions, functions};
 
-/// What programs run on: values, and nothing beside them.
+/// The data on which programs run: values only, with no other inputs.
 pub(crate) type Data = data::JustLut<Value>;
 
-/// Names that jq has and a transform has not, since nodes would disagree or something would leave the node; the text says so.
+/// Names that jq provides but a transform does not, because they are nondeterministic or perform I/O. They get a
+/// specific error message.
 const BANNED: &[&str] = &[
     "$ENV",
     "debug",
@@ -43,7 +44,7 @@ const BANNED: &[&str] = &[
 /// Compiles a program.
 ///
 /// # Errors
-/// It is none: with the first thing that is wrong, and where.
+/// Refuses an invalid program, with the first error and its position.
 pub(crate) fn compile(program: &str) -> Result<Filter<Data>, Refusal> {
     let arena = Arena::default();
     let file = File {
@@ -54,7 +55,7 @@ pub(crate) fn compile(program: &str) -> Result<Filter<Data>, Refusal> {
     let modules = loader
         .load(&arena, file)
         .map_err(|errors| unreadable(errors, program))?;
-    // A file of data would be asked for here.
+    // Reject any import of a data file.
     load::import(&modules, |_| Err(String::new())).map_err(|errors| unreadable(errors, program))?;
     let compiler = Compiler::default().with_funs(functions::all());
     compiler.compile(modules).map_err(|errors| {
@@ -66,7 +67,7 @@ pub(crate) fn compile(program: &str) -> Result<Filter<Data>, Refusal> {
     })
 }
 
-/// The program cannot be read; the first thing that is wrong with it.
+/// Returns the refusal for the first load or syntax error.
 fn unreadable(errors: load::Errors<&str, ()>, program: &str) -> Refusal {
     let Some((_, error)) = errors.into_iter().next() else {
         return refusal("it does not parse");
@@ -91,7 +92,7 @@ fn unreadable(errors: load::Errors<&str, ()>, program: &str) -> Refusal {
 
 fn unexpected(expected: &str, found: &str, program: &str) -> String {
     let expected = match expected {
-        // What jaq calls it where all has been read that can be.
+        // jaq uses this word when it expects the end of the input.
         "nothing" => "the end of the program or an operator",
         expected => expected,
     };
@@ -102,7 +103,7 @@ fn unexpected(expected: &str, found: &str, program: &str) -> String {
     )
 }
 
-/// The program names what is not there.
+/// Returns the refusal for an undefined name.
 fn undefined(name: &str, kind: &Undefined, program: &str) -> Refusal {
     let place = Place::of(name, program);
     let what = match kind {

@@ -1,4 +1,4 @@
-//! What is asked of a value: `length`, `has`, `contains`, `indices` and their like, with jq's answers and errors.
+//! Builtins that inspect a value, such as `length`, `has`, `contains` and `indices`, with the same results and errors as in jq.
 
 use jaq_core::{Error, ValR, ValT};
 use jaq_json::Val;
@@ -14,7 +14,7 @@ fn refused(what: std::fmt::Arguments<'_>) -> Error<Value> {
     Error::str(what)
 }
 
-/// Characters, elements, fields; of a number how far it is from zero.
+/// Returns the number of characters, elements or fields, or the absolute value of a number.
 pub(crate) fn length(value: Value) -> ValR<Value> {
     match &value.0 {
         Val::Null => Ok(count(0)),
@@ -27,7 +27,7 @@ pub(crate) fn length(value: Value) -> ValR<Value> {
     }
 }
 
-/// The one document that a text holds.
+/// Parses a string that contains exactly one JSON document.
 pub(crate) fn from_json(value: &Value) -> ValR<Value> {
     let text = value.try_as_utf8_bytes()?;
     jaq_json::read::parse_single(text)
@@ -35,12 +35,12 @@ pub(crate) fn from_json(value: &Value) -> ValR<Value> {
         .map_err(|error| refused(format_args!("cannot parse {value} as JSON: {error}")))
 }
 
-/// Whether there is a field of that name, or an element of that number.
+/// Returns whether an object has the field `key`, or an array has the index `key`.
 pub(crate) fn has(value: Value, key: Value) -> ValR<Value> {
     match (&value.0, &key.0) {
         (Val::Obj(fields), name @ Val::TStr(_)) => Ok(Value::from(fields.contains_key(name))),
         (Val::Arr(elements), number @ Val::Num(_)) => {
-            // Here, negative numbers do not count from the end.
+            // Negative indexes do not count from the end in `has`.
             let at = place(number, 0);
             Ok(Value::from(at.is_some_and(|at| at < elements.len())))
         }
@@ -48,7 +48,7 @@ pub(crate) fn has(value: Value, key: Value) -> ValR<Value> {
     }
 }
 
-/// Whether all of `part` is somewhere in a value of the same kind.
+/// Returns whether `value` recursively contains `part`, which must have the same type.
 pub(crate) fn contains(value: Value, part: Value) -> ValR<Value> {
     let same_kind = match (&value.0, &part.0) {
         (Val::Bool(one), Val::Bool(other)) => one == other,
@@ -78,7 +78,7 @@ fn holds(value: &Val, part: &Val) -> bool {
     }
 }
 
-/// Where a text stands in a text, or a part of an array, or one element, in the array: counted in characters and elements.
+/// Returns the positions of a substring in a string, or of a subarray or element in an array. Positions are counted in characters or elements.
 pub(crate) fn indices(value: Value, wanted: Value) -> ValR<Value> {
     match (&value.0, &wanted.0) {
         (Val::TStr(text), Val::TStr(part)) => {
@@ -103,7 +103,7 @@ pub(crate) fn indices(value: Value, wanted: Value) -> ValR<Value> {
     }
 }
 
-/// Where an element stands in a sorted array; else, below zero, where it would.
+/// Returns the index of an element in a sorted array. If it is absent, returns -1 minus its insertion point.
 pub(crate) fn bsearch(value: &Value, wanted: &Value) -> ValR<Value> {
     let Val::Arr(elements) = &value.0 else {
         return Err(refused(format_args!("{value} cannot be searched from")));

@@ -1,5 +1,5 @@
-//! `delpaths`, and with it `del`: as in jq, all paths are those of the value as it was, and what stays keeps its order. Jaq's own
-//! removes one after the other, and puts an object's last field in the place of the one that it removes.
+//! `delpaths`, on which `del` is built. As in jq, all paths refer to the original value, and the remaining items keep
+//! their order. jaq's version removes paths one at a time, and fills the gap in an object with its last field.
 
 use jaq_core::path::Opt;
 use jaq_core::{Error, ValR, ValT, ValX};
@@ -8,13 +8,13 @@ use jaq_std::ValT as _;
 
 use crate::value::{Value, place};
 
-/// The value without what lies at the paths.
+/// Returns `value` with the items at `paths` removed.
 pub(crate) fn remove(value: Value, paths: Value) -> ValR<Value> {
     let mut paths = elements(paths)?
         .into_iter()
         .map(elements)
         .collect::<Result<Vec<_>, _>>()?;
-    // From the last to the first, so that none moves what another names.
+    // Remove from last to first, so that no removal shifts an index in another path.
     paths.sort();
     paths.dedup();
     paths.iter().rev().try_fold(value, |value, path| without(value, path))
@@ -46,13 +46,13 @@ fn without_child(mut value: Value, key: &Value) -> ValR<Value> {
             }
             Ok(value)
         }
-        // It lies in front of the first.
+        // The index is before the first element.
         (Val::Arr(elements), number @ Val::Num(_)) if place(number, elements.len()).is_none() => Ok(value),
         _ => changed(value.map_index(key, Opt::Essential, |_| std::iter::empty())),
     }
 }
 
-/// Nothing here breaks out or ends the program, so an exception is an error.
+/// Converts an exception to an error. Removal never breaks or halts, so no other exception can occur.
 fn changed(result: ValX<'_, Value>) -> ValR<Value> {
     result.map_err(|exception| exception.get_err().unwrap_or_else(|_| Error::str("it was broken off")))
 }

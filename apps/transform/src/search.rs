@@ -1,4 +1,4 @@
-//! Regular expressions: what `test`, `match`, `capture`, `scan`, `split`, `sub` and their like are defined by.
+//! The regular expression search on which `test`, `match`, `capture`, `scan`, `split`, `sub` and similar builtins are defined.
 
 use jaq_core::{Error, ValR, ValT};
 use jaq_json::Val;
@@ -7,18 +7,18 @@ use regex_lite::{Captures, Match, Regex, RegexBuilder};
 
 use crate::value::Value;
 
-/// What a search is to give, in the order of the text.
+/// The items that a search returns, in the order of the input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    /// For each match an array: the match, then its groups.
+    /// One array per match, containing the match and then its groups.
     Matches,
-    /// The texts between.
+    /// The strings between the matches.
     Between,
-    /// Both by turns.
+    /// Both, alternating.
     Both,
 }
 
-/// Searches a text.
+/// Searches a string with a regular expression.
 pub(crate) fn search(text: &Value, expression: &Value, flags: &Value, wanted: Wanted) -> ValR<Value> {
     let text = read(text)?;
     let flags = match flags {
@@ -58,7 +58,7 @@ fn read(value: &Value) -> Result<&str, Error<Value>> {
     std::str::from_utf8(bytes).map_err(Error::str)
 }
 
-/// The match and its groups, each as an object.
+/// Returns the match and its groups, each as an object.
 fn groups(regex: &Regex, captures: &Captures<'_>, whole: Match<'_>, characters: &mut Characters<'_>) -> ValR<Value> {
     let before = characters.before(whole.start());
     let described = captures
@@ -76,11 +76,11 @@ fn groups(regex: &Regex, captures: &Captures<'_>, whole: Match<'_>, characters: 
                         Value::from(group.as_str().to_owned()),
                     )
                 }
-                // The group took no part in the match.
+                // The group did not participate in the match.
                 None => (Value::from(-1_isize), Value::from(0_isize), Value::default()),
             };
             let fields = [("offset", offset), ("length", length), ("string", text)];
-            // All groups have a name, if it be null; the whole match has none.
+            // Every group has a `name` field, which may be null. The whole match has none.
             let name = name.map_or_else(Value::default, |name| Value::from(name.to_owned()));
             let name = (number > 0).then_some(("name", name));
             Value::from_map(
@@ -93,17 +93,17 @@ fn groups(regex: &Regex, captures: &Captures<'_>, whole: Match<'_>, characters: 
     described.collect()
 }
 
-/// Counts the characters of a text from its beginning on.
+/// An incremental converter from byte offsets to character offsets.
 struct Characters<'t> {
     text: &'t str,
-    /// So many bytes…
+    /// The last byte offset that was converted.
     at: usize,
-    /// …are so many characters.
+    /// The number of characters before `at`.
     count: usize,
 }
 
 impl Characters<'_> {
-    /// Characters before a place that is not before the last one asked for.
+    /// Returns the number of characters before byte offset `end`, which must not decrease between calls.
     fn before(&mut self, end: usize) -> usize {
         self.count += self.text[self.at..end].chars().count();
         self.at = end;
@@ -111,10 +111,10 @@ impl Characters<'_> {
     }
 }
 
-/// What stands beside an expression, such as `"gi"`.
+/// The flags of a regular expression, such as `"gi"`.
 #[derive(Default)]
 struct Flags {
-    /// Not the first match alone.
+    /// Whether to find all matches instead of only the first.
     all: bool,
     skip_empty: bool,
     ignore_case: bool,

@@ -1,4 +1,4 @@
-//! On the machine that builds it; the module itself is tried by the tests of crate `host`.
+//! Tests that run natively. The compiled module is tested in the `host` crate.
 
 use super::*;
 use sdk::testing::MemoryHost;

@@ -1,4 +1,4 @@
-//! Values as programs see them: jaq's, except where jq reads, changes or computes something else.
+//! The values that programs operate on. They wrap jaq's values, and override indexing, updates and arithmetic where jq behaves differently.
 
 use std::fmt;
 use std::ops::{Add, Div, Mul, Neg, Rem, Sub};
@@ -11,27 +11,27 @@ use jaq_core::{Error, Exn, ValR, ValT, ValX};
 use jaq_json::{Map, Num, Rc, Val};
 use jaq_std::ValT as _;
 
-/// Elements that an array may be made to have by writing past its end: more do not fit a guest's memory.
+/// The maximum length to which a write past the end may extend an array. A longer array would not fit in a guest's memory.
 const ELEMENTS_MAX: usize = 1 << 22;
 
-/// A value.
+/// A JSON value with jq's semantics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Value(pub(crate) Val);
 
-/// The result of something that jaq did.
+/// Wraps the result of a jaq operation.
 pub(crate) fn lifted(result: Result<Val, Error<Val>>) -> ValR<Value> {
     result.map(Value).map_err(|error| Error::new(Value(error.into_val())))
 }
 
-/// Which element of an array of that length a number names: fractions are cut off, and negative numbers count from the end.
-/// None for one in front of the first.
+/// Converts a number to an index into an array of `length` elements. Fractions are truncated, and negative numbers
+/// count from the end. Returns `None` if the index is before the first element.
 pub(crate) fn place(number: &Val, length: usize) -> Option<usize> {
     let at = number.as_f64()?.trunc();
     let at = if at < 0.0 { at + length as f64 } else { at };
     (at >= 0.0).then_some(at as usize)
 }
 
-/// The bound of a slice: none where there is none.
+/// Converts a slice bound to an integer with `round`. Returns `None` for a missing or null bound.
 fn bound(given: Option<&Value>, round: fn(f64) -> f64) -> Result<Option<Val>, Error<Value>> {
     match given.map(|given| &given.0) {
         None | Some(Val::Null) => Ok(None),
@@ -44,13 +44,13 @@ fn bound(given: Option<&Value>, round: fn(f64) -> f64) -> Result<Option<Val>, Er
     }
 }
 
-/// The bounds in a slice that came as a value, as `path` gives it.
+/// Returns the bounds of a slice that is represented as an object, as `path` produces it.
 fn bounds(slice: &Map) -> (Option<Value>, Option<Value>) {
     let bound = |name: &'static str| slice.get(&Val::utf8_str(name)).cloned().map(Value);
     (bound("start"), bound("end"))
 }
 
-/// A new object or array with one child.
+/// Creates an object or array, depending on the type of `key`, with one child.
 fn with_child(key: &Val, child: Value) -> Result<Val, Error<Value>> {
     if !matches!(key, Val::Num(_)) {
         return Ok(Val::obj([(key.clone(), child.0)].into_iter().collect()));
@@ -61,7 +61,7 @@ fn with_child(key: &Val, child: Value) -> Result<Val, Error<Value>> {
     Ok(elements.into_iter().collect())
 }
 
-/// Puts a child there, behind as many nulls as that takes.
+/// Stores `child` at index `at`, padding the array with nulls if necessary.
 fn put(elements: &mut Vec<Val>, at: usize, child: Value) -> Result<(), Error<Value>> {
     if at >= ELEMENTS_MAX {
         return Err(Error::str("Array index too large"));
@@ -73,7 +73,7 @@ fn put(elements: &mut Vec<Val>, at: usize, child: Value) -> Result<(), Error<Val
     Ok(())
 }
 
-/// A text so many times.
+/// Repeats a string, as jq's `*` operator does.
 fn repeated(text: &Val, times: &Val) -> ValR<Value> {
     match times.as_f64() {
         Some(times) if times >= 1.0 => lifted(text.clone() * Val::from(times as isize)),
@@ -220,7 +220,7 @@ impl ValT for Value {
         let changed = whole
             .0
             .map_range(start.as_ref()..end.as_ref(), opt, |_| new.clone().map(Ok).into_iter());
-        // Nothing in there breaks out or ends the program, so an exception is an error.
+        // The update never breaks or halts, so every exception is an error.
         let changed =
             changed.map_err(|exception| exception.get_err().unwrap_or_else(|_| Error::str("it was broken off")));
         lifted(changed).map_err(Exn::from)
@@ -285,7 +285,7 @@ impl FromIterator<Value> for Value {
 }
 
 impl From<Range<Value>> for Value {
-    /// Both bounds, as jq gives them in paths.
+    /// Returns an object with both bounds, as jq represents slices in paths.
     fn from(range: Range<Value>) -> Value {
         let bounds = [("start", range.start), ("end", range.end)];
         let fields = bounds.map(|(name, bound)| (Val::utf8_str(name), bound.unwrap_or_default().0));
@@ -342,7 +342,7 @@ impl Div for Value {
 
 impl Rem for Value {
     type Output = ValR<Value>;
-    /// Of whole numbers: fractions are cut off.
+    /// Computes an integer remainder. Fractions are truncated first.
     fn rem(self, other: Value) -> ValR<Value> {
         let (Some(left), Some(right)) = (self.as_f64(), other.as_f64()) else {
             return Err(Error::math(self, Math::Rem, other));

@@ -11,10 +11,11 @@ use crate::processes::Process;
 use crate::report::grouped;
 use crate::systems::{Cluster, Connection, Programs, seachange};
 
-/// How long a cluster is left alone before its memory is looked at.
+/// The time for which a cluster is left idle before its memory use is measured.
 const IDLE: Duration = Duration::from_secs(2);
 
-/// A row for each number of applications on one cluster, which share the same documents and commands in flight.
+/// Prints a row for each number of applications on one cluster. The total numbers of documents and in-flight commands
+/// are constant.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let measured: Vec<_> = arguments
         .applications
@@ -74,8 +75,8 @@ async fn row(
     ))
 }
 
-/// Connection `n` of so many is one to the application `n` modulo their number. They share [`CONNECTIONS`] sessions, so
-/// that clients are the same however many applications there are.
+/// Opens `count` connections, where connection `n` targets application `n` modulo the number of applications. They
+/// share [`CONNECTIONS`] sessions, so that the number of clients does not depend on the number of applications.
 fn connect(addresses: &[String], names: &[String], count: usize) -> anyhow::Result<Vec<Connection>> {
     let sessions: Vec<_> = (0..CONNECTIONS)
         .map(|_| seachange::connect(addresses))
@@ -87,7 +88,7 @@ fn connect(addresses: &[String], names: &[String], count: usize) -> anyhow::Resu
     Ok(connections.collect())
 }
 
-/// A command of each application, all at the same time, through one node.
+/// Sends one command to each application concurrently, through one node.
 async fn one_command_each(address: &str, names: &[String], bytes: usize) -> anyhow::Result<()> {
     let session = seachange::connect(&[address.to_owned()])?;
     let commands = names.iter().map(|name| {
@@ -98,7 +99,8 @@ async fn one_command_each(address: &str, names: &[String], bytes: usize) -> anyh
     Ok(())
 }
 
-/// Installs what is lacking of so many applications: the first one is there. Gives their names.
+/// Installs copies of the first application, which is already installed, until there are `count`. Returns all their
+/// names.
 fn install(programs: &Programs, cluster: &Cluster, count: usize) -> anyhow::Result<Vec<String>> {
     let package = &programs.application;
     let text = std::fs::read_to_string(package.join("manifest.toml")).context("the manifest of the application")?;
@@ -113,7 +115,7 @@ fn install(programs: &Programs, cluster: &Cluster, count: usize) -> anyhow::Resu
     Ok(names)
 }
 
-/// The same package under another name, which only its manifest says.
+/// Copies the package under another name. Only the manifest contains the name.
 fn copy(package: &Path, text: &str, manifest: &Manifest, name: &str, place: &Path) -> anyhow::Result<PathBuf> {
     let named = |name: &str| format!("application = \"{name}\"");
     let renamed = text.replacen(&named(&manifest.application), &named(name), 1);

@@ -7,7 +7,7 @@ use crate::load;
 use crate::report::grouped;
 use crate::systems::Cluster;
 
-/// A row for each number of nodes, and for each number of documents.
+/// Prints a row for each number of nodes and for each number of documents.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let by_nodes = arguments.nodes.iter().map(|&nodes| (nodes, load::KEYS));
     let by_documents = arguments
@@ -32,7 +32,7 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Filled, written to at random, and one node of it started again.
+/// Loads the documents, measures random writes, and then restarts one node.
 async fn row(arguments: &Arguments, cluster: &mut Cluster, documents: u64) -> anyhow::Result<String> {
     let connections = cluster.connect(CONNECTIONS, true).await?;
     let began = Instant::now();

@@ -4,11 +4,11 @@ use futures::{StreamExt, TryStreamExt};
 use crate::load::{key, value};
 use crate::systems::Connection;
 
-/// Commands on their way while documents are filled in.
+/// The number of commands in flight while documents are loaded.
 pub const IN_FLIGHT: usize = 4096;
 
-/// Writes each of so many keys of each application once. Connection `n` is one to the application `n` modulo their
-/// number.
+/// Writes each of the `documents` keys of each application once. Connection `n` must target application `n` modulo the
+/// number of applications.
 pub async fn all_documents(
     connections: &[Connection],
     applications: usize,
@@ -32,7 +32,7 @@ pub async fn all_documents(
     Ok(())
 }
 
-/// Does all of them, so many at the same time.
+/// Runs all writes, `in_flight` at a time.
 pub async fn all<W: Future<Output = anyhow::Result<()>>>(
     writes: impl Iterator<Item = W>,
     in_flight: usize,

@@ -8,10 +8,10 @@ use crate::load;
 use crate::report::grouped;
 use crate::systems::Cluster;
 
-/// What is compared with each other: the beginning and the end of the writing.
+/// The length of the first and last intervals of the run, whose throughput is compared.
 const PART: Duration = Duration::from_secs(5);
 
-/// A row for each number of commands that were written into the log.
+/// Prints a row for each number of commands written to the log.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let measured: Vec<_> = arguments.log.iter().copied().filter(|&commands| commands > 0).collect();
     let columns = format!(
@@ -61,7 +61,8 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, commands: u64) -> any
     ))
 }
 
-/// Entries that the log of that node has had, documents filled in among them, and those that it still holds.
+/// Returns the number of entries ever appended to the node's log, including the initial load, and the number that it
+/// still retains.
 async fn entries(address: &str) -> anyhow::Result<(f64, f64)> {
     let admin = Admin::new(environment::real::environment(), Options::new([address.to_owned()]))?;
     let page = admin.metrics().await?;

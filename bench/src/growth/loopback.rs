@@ -1,20 +1,20 @@
-//! What the loopback alone gives: bytes from one task to another over TCP.
+//! The loopback baseline: bytes sent from one task to another over TCP.
 
 use anyhow::bail;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// What readers ask for at once.
+/// The size of a reader's buffer.
 pub const READ_BYTES: usize = 256 << 10;
 
-/// Two ends of one connection.
+/// Returns both ends of a new connection.
 pub async fn pair() -> anyhow::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let (connected, accepted) = tokio::join!(TcpStream::connect(listener.local_addr()?), listener.accept());
     Ok((connected?, accepted?.0))
 }
 
-/// Sends so many bytes through a pair, so many at once, and discards them at the other end.
+/// Sends `bytes` bytes over a connection in writes of the given size, and discards them at the other end.
 pub async fn through((mut from, mut to): (TcpStream, TcpStream), bytes: u64, piece: usize) -> anyhow::Result<u64> {
     let sender = tokio::spawn(async move {
         let piece = vec![b'.'; piece];
@@ -34,7 +34,7 @@ pub async fn through((mut from, mut to): (TcpStream, TcpStream), bytes: u64, pie
     Ok(read)
 }
 
-/// Reads to the end, and gives how many bytes there were.
+/// Reads to the end of the stream, and returns the number of bytes read.
 pub async fn discard(stream: &mut TcpStream, buffer: &mut [u8]) -> anyhow::Result<u64> {
     let mut bytes = 0;
     loop {

@@ -1,5 +1,6 @@
-//! `cargo xtask growth`: what a command, a restart and a node's memory cost with more nodes, more documents, more
-//! applications, a longer log and removed rows, and how fast streams are read from their start by many.
+//! `cargo xtask growth`: measures how command cost, restart time and memory use scale with the number of nodes,
+//! documents and applications, the length of the log, and deleted rows. It also measures how fast many consumers can
+//! read a stream from its start.
 
 mod applications;
 mod documents;
@@ -19,62 +20,63 @@ use clap::Args;
 use crate::load::{self, Load, Measured, Work};
 use crate::systems::{Cluster, Connection, Programs};
 
-/// Connections that write.
+/// The number of connections that write.
 const CONNECTIONS: usize = 4;
-/// What is left alone between filling and measuring, so that compaction comes to rest.
+/// The pause between loading the data and measuring, which lets compaction finish.
 const REST: Duration = Duration::from_secs(3);
 
-/// What is measured, and how long.
+/// The options of the scaling benchmark.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// The binary of Seachange
+    /// Path of the Seachange binary
     #[arg(long)]
     seachange: PathBuf,
-    /// The package of the application that takes the writes
+    /// Package directory of the application that receives the writes
     #[arg(long)]
     application: PathBuf,
-    /// The package of an application that emits an event for each command: apps/counter-wat
+    /// Package directory of an application that emits one event per command: apps/counter-wat
     #[arg(long)]
     counter: PathBuf,
-    /// Where the data of the nodes lies while they run: on the disk that is to be measured
+    /// Directory for the nodes' data, on the disk to be measured
     #[arg(long)]
     place: PathBuf,
-    /// Numbers of nodes, each measured with 100,000 documents; 0: none
+    /// Node counts to measure, each with 100,000 documents; 0 skips this benchmark
     #[arg(long, value_delimiter = ',', default_value = "1,3,5")]
     nodes: Vec<usize>,
-    /// Numbers of documents; 0: none
+    /// Document counts to measure; 0 skips this benchmark
     #[arg(long, value_delimiter = ',', default_value = "1000,100000,1000000,10000000")]
     documents: Vec<u64>,
-    /// Numbers of applications that share the commands in flight, and 100,000 documents; 0: none
+    /// Application counts to measure; the applications share the in-flight commands and 100,000 documents; 0 skips this
+    /// benchmark
     #[arg(long, value_delimiter = ',', default_value = "1,4,16,64")]
     applications: Vec<usize>,
-    /// Numbers of commands, written to 100,000 documents, of which the log gets longer; 0: none
-    // Up to ten million: a snapshot first cuts the log at about two million of them.
+    /// Log lengths to measure, in commands written to 100,000 documents; 0 skips this benchmark
+    // The default goes up to ten million, because the first snapshot purges the log at about two million commands.
     #[arg(long, value_delimiter = ',', default_value = "100000,1000000,10000000")]
     log: Vec<u64>,
-    /// Nodes with which documents, applications and the log are measured
+    /// Number of nodes for the document, application and log benchmarks
     #[arg(long, default_value_t = 1)]
     with_nodes: usize,
-    /// Events that each consumer reads; 0: streams are not measured
+    /// Number of events that each consumer reads; 0 skips the stream benchmark
     #[arg(long, default_value_t = 1_000_000)]
     events: u64,
-    /// Consumers of a stream
+    /// Number of consumers of the stream
     #[arg(long, default_value_t = 8)]
     consumers: usize,
     #[command(flatten)]
     queue: queue::Queue,
-    /// Bytes of a document
+    /// Size of a document in bytes
     #[arg(long, default_value_t = 100)]
     bytes: usize,
-    /// Commands in flight where they are measured
+    /// Number of commands in flight during a measurement
     #[arg(long, default_value_t = 256)]
     in_flight: usize,
-    /// Seconds measured for each figure
+    /// Duration of each measurement in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
 }
 
-/// Measures all that is asked for, and prints a row for each as it comes.
+/// Runs the selected benchmarks, and prints each row as soon as it is measured.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&arguments.place)?;
     documents::run(arguments).await?;
@@ -98,7 +100,7 @@ impl Arguments {
         }
     }
 
-    /// Writes to random keys.
+    /// Returns a load that writes to random keys.
     fn load(&self, keys: u64) -> Load {
         Load {
             work: Work::Write {
@@ -115,7 +117,7 @@ impl Arguments {
     }
 }
 
-/// The columns of all tables that say how long commands took.
+/// The latency columns, which all tables share.
 const LATENCIES: &str = "p50 ms | p99 ms | longest gap ms";
 
 fn latencies(measured: &Measured) -> String {
@@ -128,14 +130,14 @@ fn latencies(measured: &Measured) -> String {
     )
 }
 
-/// The head of a table, if any row of it is asked for.
+/// Prints a table's header if the table will have any rows.
 fn head(asked: bool, columns: &str) {
     if asked {
         println!("\n| {columns} |\n{}|", "|--:".repeat(columns.split(" | ").count()));
     }
 }
 
-/// Figures of a load with errors would say nothing.
+/// Fails if the load had errors, which would make its results meaningless.
 fn without_errors(measured: &Measured) -> anyhow::Result<()> {
     match &measured.first_error {
         Some(error) => bail!("{} errors, {error}", measured.errors),
@@ -143,7 +145,8 @@ fn without_errors(measured: &Measured) -> anyhow::Result<()> {
     }
 }
 
-/// Writes to so many keys for as long as was asked, and what processor time a million of those commands took of all nodes.
+/// Writes to `keys` keys for the configured duration. Returns the results, and the CPU seconds that all nodes used per
+/// million commands.
 async fn loaded(
     arguments: &Arguments,
     cluster: &Cluster,
@@ -158,7 +161,7 @@ async fn loaded(
     Ok((measured, cost))
 }
 
-/// Seconds of processor time that all nodes have taken since then for a million of so many commands.
+/// Returns the CPU seconds that all nodes have used since the reading `before`, per million commands.
 fn processor_per_million(cluster: &Cluster, before: f64, commands: f64) -> f64 {
     (cluster.processor_seconds() - before) * 1e6 / commands.max(1.0)
 }
@@ -174,7 +177,7 @@ fn bytes_under(directory: &Path) -> anyhow::Result<u64> {
         bytes += match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => bytes_under(&entry.path())?,
             Ok(metadata) => metadata.len(),
-            // Compaction has removed it meanwhile.
+            // Compaction has removed the file in the meantime.
             Err(_) => 0,
         };
     }

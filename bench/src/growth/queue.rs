@@ -7,24 +7,24 @@ use super::{Arguments, fill, restart};
 use crate::report::grouped;
 use crate::systems::{Cluster, seachange};
 
-/// Rows that are in the queue all along.
+/// The constant number of rows in the queue.
 const ROWS: u64 = 1_000;
-/// Commands that are timed at a stretch.
+/// The number of commands in one timed interval.
 const PART: u64 = 10_000;
 
-/// What the queue takes.
+/// The options of the queue benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Queue {
-    /// The package of an application that takes the first row of a table and adds one at its end: apps/queue-wat
+    /// Package directory of an application that removes the first row of a table and appends one: apps/queue-wat
     #[arg(long)]
     queue: PathBuf,
-    /// Numbers of commands, each of which leaves a removed row in front of the queue; 0: none
+    /// Command counts to measure; each command leaves a deleted row at the front of the queue; 0 skips this benchmark
     #[arg(long, value_delimiter = ',', default_value = "50000,500000")]
     turns: Vec<u64>,
 }
 
-/// A row for each number of commands: the cost of the first row of a table must not depend on how many were removed in front
-/// of it.
+/// Prints a row for each number of commands. The cost of reading a table's first row must not depend on how many rows
+/// were deleted before it.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let queue = &arguments.queue;
     let measured: Vec<_> = queue.turns.iter().copied().filter(|&turns| turns > 0).collect();
@@ -60,7 +60,7 @@ async fn row(cluster: &mut Cluster, turns: u64) -> anyhow::Result<String> {
     ))
 }
 
-/// So many commands with the keys from that number on; gives how many there were a second.
+/// Sends `count` commands with consecutive keys starting at `from`. Returns the commands per second.
 async fn send(connection: &seachange::Connection, command: &'static str, from: u64, count: u64) -> anyhow::Result<f64> {
     let began = Instant::now();
     let one = |number: u64| {

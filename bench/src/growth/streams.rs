@@ -15,30 +15,30 @@ use crate::processes::processor_seconds;
 use crate::report::grouped;
 use crate::systems::{Cluster, seachange};
 
-/// Nodes from which streams are read.
+/// The number of nodes from which the stream is read.
 const NODES: usize = 3;
-/// What is read, and from where on.
+/// The request that reads the stream from its start.
 const PATH: &str = "/v1/streams/counter.counted?from=0";
 const STREAM: &str = "counter.counted";
 const LINES: &str = "application/x-ndjson";
-/// Bytes that a bare loopback is sent at once. The first is about what a node sends: a page of 256 KiB of small events is
-/// a MiB of JSON. The second is what many programs send.
+/// The write sizes for the loopback baseline. The first is about what a node sends, because a 256 KiB page of small
+/// events is 1 MiB of JSON. The second is typical of other programs.
 const PIECES: [usize; 2] = [1 << 20, 64 << 10];
 
-/// How the rows of the bare loopback begin.
+/// The label prefix of the loopback baseline's rows.
 const LOOPBACK: &str = "bare loopback";
 
-/// How an event is sent.
+/// The wire format of the events.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
     Batches,
     Lines,
 }
 
-/// What all consumers together got.
+/// The combined result of all consumers.
 struct Read {
     how: String,
-    /// With which row it is compared.
+    /// Selects the baseline row with which this result is compared.
     form: Form,
     bytes: u64,
     seconds: f64,
@@ -46,10 +46,14 @@ struct Read {
     clients_cpu_s: f64,
 }
 
-/// One stream, read from its start by many at once over HTTP: in batches by the client, which gives each event; in
-/// batches by a reader that looks at nothing; as lines of JSON by the client, which finds them and parses none; as lines by
-/// a reader that looks at nothing. Beside them as many bytes as the lines and as the batches have over a bare loopback,
-/// and the stream's files.
+/// Measures many consumers that read one stream from its start over HTTP, in four ways:
+///
+/// - as record batches, with the client, which decodes each event;
+/// - as record batches, discarding the bytes;
+/// - as JSON lines, with the client, which splits the lines but does not parse them;
+/// - as JSON lines, discarding the bytes.
+///
+/// The baselines are the same number of bytes over a bare loopback connection, and reading the stream's files.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let programs = arguments.programs(&arguments.counter);
     let cluster = Cluster::of_seachange(&programs, &arguments.place, NODES).await?;
@@ -101,7 +105,7 @@ async fn reads(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Vec<R
                 .collect()
         };
         let mut read = timed(cluster, form, &format!("over HTTP {how}, by the client"), by_client).await?;
-        // The client gives events, not bytes: how many those are is what the next reader counts.
+        // The client returns events instead of bytes, so the byte count comes from the discarding reader.
         let discard_all = || {
             addresses()
                 .map(|address| tokio::spawn(discard(address, accept)))
@@ -144,7 +148,7 @@ async fn reads(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Vec<R
     Ok(reads)
 }
 
-/// So many events.
+/// Sends commands that emit `events` events.
 async fn write(address: &str, events: u64) -> anyhow::Result<()> {
     let connection = seachange::connect(&[address.to_owned()])?;
     let count = |number: u64| {
@@ -154,14 +158,14 @@ async fn write(address: &str, events: u64) -> anyhow::Result<()> {
     fill::all((0..events).map(count), fill::IN_FLIGHT).await
 }
 
-/// Returns once the node has the last event: one that follows applies it a moment after it was acknowledged.
+/// Waits until the node has the last event. A follower applies it shortly after it is acknowledged.
 async fn has_all(address: &str, events: u64) -> anyhow::Result<()> {
     let admin = Admin::new(environment::real::environment(), Options::new([address.to_owned()]))?;
     let last = admin.events(STREAM, events.saturating_sub(1), true).next().await?;
     last.map(drop).context("the stream ended before its last event")
 }
 
-/// Starts all readers at once; each gives the bytes that it read.
+/// Starts all readers concurrently and times them. Each reader returns the number of bytes that it read.
 async fn timed(
     cluster: &Cluster,
     form: Form,
@@ -184,7 +188,7 @@ async fn timed(
     })
 }
 
-/// By the client, line by line, each an event as JSON that nobody parses.
+/// Reads the stream as JSON lines with the client, without parsing them.
 async fn read_lines(address: String, expected: u64) -> anyhow::Result<u64> {
     let admin = Admin::new(environment::real::environment(), Options::new([address]))?;
     let mut lines = admin.http().lines(PATH).await?;
@@ -199,7 +203,7 @@ async fn read_lines(address: String, expected: u64) -> anyhow::Result<u64> {
     Ok(bytes)
 }
 
-/// By the client, event by event.
+/// Reads the stream event by event with the client.
 async fn read_events(address: String, expected: u64) -> anyhow::Result<u64> {
     let admin = Admin::new(environment::real::environment(), Options::new([address]))?;
     let mut stream = admin.events(STREAM, 0, false);
@@ -214,7 +218,7 @@ async fn read_events(address: String, expected: u64) -> anyhow::Result<u64> {
     Ok(bytes)
 }
 
-/// The same answer, whose bytes nobody looks at; what HTTP puts around them is counted too.
+/// Reads the stream's raw HTTP response and discards it. The byte count includes the HTTP framing.
 async fn discard(address: String, accept: &'static str) -> anyhow::Result<u64> {
     let mut stream = TcpStream::connect(&address).await?;
     let request = format!("GET {PATH} HTTP/1.1\r\nhost: {address}\r\naccept: {accept}\r\nconnection: close\r\n\r\n");
@@ -227,7 +231,7 @@ async fn discard(address: String, accept: &'static str) -> anyhow::Result<u64> {
     Ok(read as u64 + loopback::discard(&mut stream, &mut buffer).await?)
 }
 
-/// All files of a node's streams, from their beginnings to their ends.
+/// Reads all of a node's stream files completely.
 fn read_files(directory: &Path) -> anyhow::Result<u64> {
     let mut buffer = vec![0; READ_BYTES];
     let mut bytes = 0;

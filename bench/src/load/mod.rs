@@ -1,4 +1,5 @@
-//! The same load for every system: so many requests on their way over so many connections, each followed by the next.
+//! A closed-loop load that is the same for every system: a fixed number of requests in flight over a fixed number of
+//! connections.
 
 mod pace;
 mod worker;
@@ -16,35 +17,35 @@ use crate::systems::Connection;
 pub use pace::Pace;
 use worker::{Shared, Worker};
 
-/// Keys over which writes and reads are spread, unless a load says otherwise.
+/// The default number of keys over which writes and reads are spread.
 pub const KEYS: u64 = 100_000;
-/// Bytes of a key.
+/// The length of a key.
 pub const KEY_BYTES: usize = 16;
-/// What comes before the time that is measured.
+/// The warm-up time before a measurement.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// How often it is noted how many commands are done.
+/// The interval at which the number of completed commands is sampled.
 const PACE_EVERY: Duration = Duration::from_millis(100);
 
-/// What one request does.
+/// The operation that one request performs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// Writes so many values of so many bytes, each a command of its own, and waits for all.
+    /// Writes `batch` values of `bytes` bytes, each as a separate command, and waits for all of them.
     Write { bytes: usize, batch: usize },
-    /// Reads one value, as new as the last acknowledged write.
+    /// Performs a linearizable read of one value.
     Read,
 }
 
-/// How much is asked at once.
+/// The parameters of a load.
 #[derive(Debug, Clone, Copy)]
 pub struct Load {
     pub work: Work,
-    /// Requests on their way at the same time, in all.
+    /// The total number of concurrent requests.
     pub in_flight: usize,
-    /// Keys over which they are spread.
+    /// The number of keys over which the requests are spread.
     pub keys: u64,
 }
 
-/// What came of it.
+/// The results of a load.
 #[derive(Debug)]
 pub struct Measured {
     pub per_second: f64,
@@ -55,13 +56,13 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// The time that this part of all requests took at most.
+    /// Returns the latency at a quantile between 0 and 1.
     pub fn quantile(&self, part: f64) -> Duration {
         Duration::from_micros(self.latencies.value_at_quantile(part))
     }
 }
 
-/// Loads the connections for so long, calls `meanwhile` when that begins, and gives what came of it.
+/// Runs a load and measures it for `length` after the warm-up. Calls `meanwhile` when the measurement begins.
 pub async fn run(
     load: Load,
     length: Duration,
@@ -82,7 +83,7 @@ pub async fn run(
     measured(done, length, &shared, workers).await
 }
 
-/// Makes so many requests, measures all of them, and gives what came of it and how fast it went from first to last.
+/// Sends and measures exactly `requests` requests. Returns the results, and the progress over time.
 pub async fn run_all(load: Load, requests: u64, connections: &[Connection]) -> anyhow::Result<(Measured, Pace)> {
     let shared = Arc::new(Shared::new(requests));
     shared.measure_from(shared.began);
@@ -94,12 +95,12 @@ pub async fn run_all(load: Load, requests: u64, connections: &[Connection]) -> a
     }
     let length = Duration::from_micros(shared.last_us.load(Ordering::Relaxed));
     let done = shared.done.load(Ordering::Relaxed);
-    // The pause in which the last one was answered was not over then.
+    // The last response arrived during the final sleep, so replace that sample with the actual end time.
     pace.end(length, done);
     Ok((measured(done, length, &shared, workers).await?, pace))
 }
 
-/// A worker for each connection that gets a share of the requests.
+/// Starts one worker per connection, and divides the in-flight requests among them.
 fn start(load: Load, connections: &[Connection], shared: &Arc<Shared>) -> Vec<JoinHandle<Histogram<u64>>> {
     let used = connections.len().min(load.in_flight);
     let workers = connections[..used].iter().enumerate().map(|(number, connection)| {
@@ -141,12 +142,12 @@ fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, 60_000_000, 3).expect("bounds that hold")
 }
 
-/// A key of [`KEY_BYTES`].
+/// Returns a key of length [`KEY_BYTES`].
 pub fn key(number: u64) -> String {
     format!("{number:016x}")
 }
 
-/// What is written under a key: with it, so many bytes.
+/// Returns a value that is `bytes` long together with its key.
 pub fn value(bytes: usize) -> Bytes {
     Bytes::from(vec![b'.'; bytes - KEY_BYTES])
 }

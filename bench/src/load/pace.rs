@@ -1,29 +1,30 @@
 use std::time::Duration;
 
-/// How many commands were done when.
+/// Samples of the number of completed commands over time.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// In order of time.
+    /// Sorted by time.
     notes: Vec<(Duration, u64)>,
 }
 
 impl Pace {
-    /// So many are done, so long after the beginning.
+    /// Records that `done` commands had completed at time `after`.
     pub fn note(&mut self, after: Duration, done: u64) {
         self.notes.push((after, done));
     }
 
-    /// The last of all was done so long after the beginning; what was noted later says nothing more.
+    /// Records the time at which the last command completed, and discards later samples.
     pub fn end(&mut self, after: Duration, done: u64) {
         self.notes.retain(|&(noted, _)| noted < after);
         self.note(after, done);
     }
 
-    /// Commands a second in the first and in the last part of so long, or in the halves where it was over sooner.
+    /// Returns the commands per second in the first and in the last interval of length `part`. If the run is shorter
+    /// than two intervals, its halves are used.
     pub fn first_and_last(&self, part: Duration) -> (f64, f64) {
         let (end, all) = self.notes.last().copied().unwrap_or_default();
         let part = part.min(end / 2);
-        // The note that is nearest: notes come late when all processors are busy.
+        // Use the nearest sample, because samples are delayed when all processors are busy.
         let nearest = |wanted: Duration| {
             let beginning = (Duration::ZERO, 0);
             let notes = std::iter::once(beginning).chain(self.notes.iter().copied());
@@ -57,7 +58,7 @@ mod tests {
         let mut pace = pace(&[(1000, 500), (2000, 1000), (3000, 1100), (4000, 1200), (4100, 1200)]);
         pace.end(Duration::from_millis(4000), 1200);
         assert_eq!(pace.first_and_last(Duration::from_secs(1)), (500.0, 100.0));
-        // Halves, since it was over before two parts of that length.
+        // The run is shorter than two intervals, so its halves are used.
         assert_eq!(pace.first_and_last(Duration::from_secs(5)), (500.0, 100.0));
     }
 

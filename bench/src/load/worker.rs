@@ -9,26 +9,27 @@ use hdrhistogram::Histogram;
 use super::{Work, histogram, key, value};
 use crate::systems::Connection;
 
-/// After an error a request waits for so long; otherwise a cluster without a leader would be asked all the time.
+/// The delay after a failed request. Without it, clients would flood a cluster that has no leader.
 const AFTER_AN_ERROR: Duration = Duration::from_millis(5);
 
-/// What all workers of one load share.
+/// The state that all workers of a load share.
 pub struct Shared {
     pub began: Instant,
     pub stop: AtomicBool,
     pub measured: AtomicBool,
-    /// Requests that may still be made.
+    /// The number of requests that may still be sent.
     left: AtomicU64,
     pub done: AtomicU64,
     pub errors: AtomicU64,
     pub first_error: OnceLock<String>,
-    /// Microseconds after `began` of the last acknowledgement, and the longest time without one.
+    /// The time of the last acknowledgement, in microseconds after `began`.
     pub last_us: AtomicU64,
+    /// The longest interval without an acknowledgement, in microseconds.
     pub gap_us: AtomicU64,
 }
 
 impl Shared {
-    /// Nothing is measured yet. No more requests are made than so many.
+    /// Creates the state for at most `requests_max` requests. Measurement is initially off.
     pub fn new(requests_max: u64) -> Shared {
         Shared {
             began: Instant::now(),
@@ -43,13 +44,13 @@ impl Shared {
         }
     }
 
-    /// From now on it counts what is done.
+    /// Starts the measurement.
     pub fn measure_from(&self, now: Instant) {
         self.last_us.store(micros(self.began, now), Ordering::Relaxed);
         self.measured.store(true, Ordering::Relaxed);
     }
 
-    /// Whether one more request is to be made.
+    /// Reserves one more request. Returns `false` if the load is stopped or exhausted.
     fn takes_one(&self) -> bool {
         let one = |left: u64| left.checked_sub(1);
         !self.stop.load(Ordering::Relaxed)
@@ -59,7 +60,7 @@ impl Shared {
                 .is_ok()
     }
 
-    /// A request was answered then.
+    /// Records an acknowledgement at time `now`.
     pub fn acknowledged(&self, now: Instant) {
         let now = micros(self.began, now);
         let before = self.last_us.fetch_max(now, Ordering::Relaxed);
@@ -67,7 +68,7 @@ impl Shared {
     }
 }
 
-/// Keeps its share of the requests on their way over one connection.
+/// Keeps its share of the requests in flight on one connection.
 pub struct Worker {
     pub connection: Connection,
     pub shared: Arc<Shared>,
@@ -77,7 +78,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Until no more are to be made and the last is answered; gives how long they took.
+    /// Runs until no requests remain and all responses have arrived. Returns the latencies.
     pub async fn run(mut self, in_flight: usize) -> Histogram<u64> {
         let mut latencies = histogram();
         let mut requests = FuturesUnordered::new();
@@ -104,7 +105,7 @@ impl Worker {
         latencies
     }
 
-    /// One more, if there is to be one: gives when it began, and how many commands were done.
+    /// Returns the next request, if any. The future yields its start time and the number of completed commands.
     fn next_request(&mut self) -> Option<impl Future<Output = (Instant, anyhow::Result<u64>)> + Send + use<>> {
         self.shared.takes_one().then(|| self.request())
     }
@@ -145,7 +146,7 @@ impl Worker {
     }
 }
 
-/// Microseconds between the two.
+/// Returns the microseconds from `from` to `to`.
 fn micros(from: Instant, to: Instant) -> u64 {
     u64::try_from((to - from).as_micros()).unwrap_or(u64::MAX)
 }

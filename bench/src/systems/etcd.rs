@@ -37,7 +37,7 @@ pub async fn start(
             "--initial-cluster-state",
             "new",
         ]);
-        // Room for all that a run writes; the default of two GiB ends in the middle of it.
+        // A run exceeds the default quota of 2 GiB.
         serve.args([
             "--quota-backend-bytes",
             &(8_u64 << 30).to_string(),

@@ -1,4 +1,5 @@
-//! Seachange through Kafka's protocol: a plain topic of one partition, `acks=all`, and a request for each write.
+//! Benchmarks Seachange through the Kafka protocol: a plain topic with one partition, `acks=all`, and one request per
+//! write.
 
 use std::time::{Instant, SystemTime};
 
@@ -15,15 +16,15 @@ use tokio::sync::{mpsc, oneshot};
 use crate::growth::loopback;
 
 const TOPIC: &str = "bench";
-/// What consumers ask for of a partition, as they come.
+/// The fetch size per partition. It is the default of Kafka consumers.
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// Keeps any number of requests in flight. Clones share it.
+/// A pipelined connection with no limit on requests in flight. Clones share it.
 #[derive(Clone)]
 pub struct Connection(mpsc::UnboundedSender<(Vec<u8>, oneshot::Sender<Bytes>)>);
 
 impl Connection {
-    /// Creates the topic, unless it is there.
+    /// Connects to a broker, and creates the topic if it does not exist.
     pub async fn to(address: &str) -> anyhow::Result<Connection> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -69,7 +70,7 @@ impl Connection {
         Ok(kafka::response::<C>(answered.await?)?.1)
     }
 
-    /// One batch with a record for each key.
+    /// Writes one batch with a record for each key.
     pub async fn write(&self, keys: &[String], value: Bytes) -> anyhow::Result<()> {
         let time = TimeMs(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
         let record = |key: &String| Record {
@@ -91,7 +92,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads the topic from its start to its end, and gives the bytes.
+    /// Reads the whole topic, and returns the number of bytes read.
     async fn read_all(self) -> anyhow::Result<u64> {
         let (mut offset, mut bytes, bytes_max) = (0, 0, FETCH_BYTES);
         loop {
@@ -128,7 +129,8 @@ impl Connection {
     }
 }
 
-/// MB a second that so many consumers, spread over the nodes, get of the topic; and that bare loopback gives for as many bytes.
+/// Reads the topic with `consumers` consumers, spread over the nodes. Returns their total MB per second, and that of
+/// bare loopback connections for the same number of bytes.
 pub async fn fetch(addresses: &[String], consumers: usize) -> anyhow::Result<(f64, f64)> {
     let (mut readers, mut pairs) = (Vec::new(), Vec::new());
     for address in addresses.iter().cycle().take(consumers) {

@@ -1,4 +1,4 @@
-//! The systems that are measured: each three servers on loopback, and connections by its own client.
+//! The systems under test. Each runs as three servers on loopback, and is accessed through its own client library.
 
 mod etcd;
 pub mod kafka_port;
@@ -15,32 +15,33 @@ use bytes::Bytes;
 use self::tls::Tls;
 use crate::processes::Process;
 
-/// Where the programs are.
+/// The paths of the programs under test.
 #[derive(Debug, Clone)]
 pub struct Programs {
     pub seachange: PathBuf,
-    /// The package of the application that is measured.
+    /// The package directory of the benchmark application.
     pub application: PathBuf,
     pub etcd: PathBuf,
     pub nats: PathBuf,
-    /// Processors that servers may run on, as `taskset --cpu-list` takes them; empty: all.
+    /// The processors to pin the servers to, in the format of `taskset --cpu-list`. An empty string means all
+    /// processors.
     pub server_cores: String,
 }
 
-/// A system, as it is set.
+/// A system in one configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum System {
     Seachange,
-    /// With mutual TLS, and rights that are checked.
+    /// Seachange with mutual TLS and authorization.
     SeachangeTls,
-    /// A plain topic, through Kafka's protocol.
+    /// Seachange with a plain topic, accessed through the Kafka protocol.
     SeachangeKafka,
     Etcd,
-    /// With mutual TLS.
+    /// etcd with mutual TLS.
     EtcdTls,
-    /// JetStream that syncs before it acknowledges.
+    /// JetStream, configured to sync before it acknowledges.
     NatsSync,
-    /// JetStream as it comes: it syncs every two minutes.
+    /// JetStream with its default settings, which sync every two minutes.
     Nats,
 }
 
@@ -55,22 +56,22 @@ pub const ALL: [System; 7] = [
     System::Nats,
 ];
 
-/// Servers of each system.
+/// The number of servers per system.
 const NODES: usize = 3;
 
-/// A cluster that runs. It ends with this value.
+/// A running cluster. Dropping it kills its servers.
 pub struct Cluster {
     pub nodes: Vec<Process>,
     system: System,
     address: Address,
     tls: Option<Tls>,
-    // Declared last, so that the servers are gone when it goes.
+    // Declared last, so that the servers are killed before the directory is deleted.
     directory: tempfile::TempDir,
 }
 
-/// How it is reached.
+/// The client addresses of a cluster.
 enum Address {
-    /// HTTP addresses of the nodes, and those for Kafka's clients.
+    /// The HTTP addresses and the Kafka addresses of the nodes.
     Seachange(Vec<String>, Vec<String>),
     /// URLs of the nodes.
     Etcd(Vec<String>),
@@ -100,7 +101,7 @@ impl System {
         }
     }
 
-    /// What an acknowledgement says about the disk.
+    /// Describes the durability that an acknowledgement guarantees.
     pub fn syncs(self) -> &'static str {
         match self {
             System::Seachange | System::SeachangeTls => "fdatasync on a majority, applied by a WASM application",
@@ -111,7 +112,7 @@ impl System {
         }
     }
 
-    /// Whether its values can be read back by key, as new as the last acknowledged write.
+    /// Returns whether the system supports linearizable reads by key.
     pub fn reads(self) -> bool {
         !matches!(self, System::SeachangeKafka | System::NatsSync | System::Nats)
     }
@@ -131,7 +132,7 @@ impl System {
 }
 
 impl Cluster {
-    /// So many nodes of Seachange on empty directories under `place`.
+    /// Starts `count` Seachange nodes with empty data directories under `place`.
     pub async fn of_seachange(programs: &Programs, place: &Path, count: usize) -> anyhow::Result<Cluster> {
         let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| {
             seachange::start(programs, place, nodes, count, tls).await
@@ -159,14 +160,14 @@ impl Cluster {
         })
     }
 
-    /// Addresses or URLs of the nodes.
+    /// Returns the addresses or URLs of the nodes.
     pub fn addresses(&self) -> &[String] {
         match &self.address {
             Address::Seachange(all, _) | Address::Etcd(all) | Address::Nats(all) => all,
         }
     }
 
-    /// Where the nodes speak Kafka's protocol.
+    /// Returns the Kafka addresses of the nodes.
     pub fn kafka_addresses(&self) -> &[String] {
         match &self.address {
             Address::Seachange(_, ports) => ports,
@@ -174,27 +175,28 @@ impl Cluster {
         }
     }
 
-    /// Where the nodes' directories are, each named by its number.
+    /// Returns the directory that contains the nodes' data directories, which are named by node number.
     pub fn place(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Seconds of processor time that all nodes have taken.
+    /// Returns the total CPU time of all nodes, in seconds.
     pub fn processor_seconds(&self) -> f64 {
         self.nodes.iter().map(Process::processor_seconds).sum()
     }
 
-    /// The most memory that one of them held, bytes.
+    /// Returns the highest peak memory of any node, in bytes.
     pub fn peak_memory(&self) -> u64 {
         self.nodes.iter().map(Process::peak_memory).max().unwrap_or(0)
     }
 
-    /// The end of what each of them printed.
+    /// Returns the tails of all nodes' output.
     pub fn log_ends(&self) -> String {
         log_ends(&self.nodes)
     }
 
-    /// Connections to the cluster, each to the leader where the client does not find it by itself, or else to all nodes.
+    /// Opens `count` connections. If `leader_alone` is set, a client that does not discover the leader connects
+    /// directly to it. Otherwise, it is given all nodes.
     pub async fn connect(&self, count: usize, leader_alone: bool) -> anyhow::Result<Vec<Connection>> {
         let mut connections = Vec::new();
         for _ in 0..count {
@@ -216,7 +218,7 @@ impl Cluster {
             .map_or_else(|| Ok(environment::real::environment()), Tls::environment)
     }
 
-    /// The node that leads.
+    /// Returns the number of the current leader.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         match &self.address {
             Address::Seachange(all, _) => seachange::leader(self.environment()?, all).await,
@@ -226,8 +228,8 @@ impl Cluster {
     }
 }
 
-// Futures are boxed where they are large: one request's future holds any of them, and is moved for every request of every
-// system.
+// Large futures are boxed. A request's future is as large as its largest variant, and is moved for every request of
+// every system.
 impl Connection {
     /// Writes a value and waits until it is acknowledged.
     pub async fn write(&mut self, key: &str, value: Bytes) -> anyhow::Result<()> {
@@ -242,7 +244,7 @@ impl Connection {
         }
     }
 
-    /// Writes a value under each of the keys, commands of their own, and waits until all are acknowledged.
+    /// Writes the value under each key as a separate command, and waits until all are acknowledged.
     pub async fn write_all(&self, keys: &[String], value: Bytes) -> anyhow::Result<()> {
         match self {
             Connection::Seachange(connection) => Box::pin(connection.write_all(keys, &value)).await,
@@ -251,7 +253,7 @@ impl Connection {
         }
     }
 
-    /// Reads a value, as new as the last acknowledged write.
+    /// Performs a linearizable read of one key.
     pub async fn read(&mut self, key: &str) -> anyhow::Result<()> {
         match self {
             Connection::Seachange(connection) => Box::pin(connection.read(key)).await,
@@ -268,7 +270,7 @@ fn log_ends(nodes: &[Process]) -> String {
     nodes.iter().map(Process::log_end).collect()
 }
 
-/// A command that runs on the processors of the servers.
+/// Returns a command for `program`, pinned to the servers' processors.
 fn command(programs: &Programs, program: &Path) -> Command {
     if programs.server_cores.is_empty() {
         return Command::new(program);

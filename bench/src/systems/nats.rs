@@ -8,7 +8,7 @@ use bytes::{BufMut, BytesMut};
 use super::{Address, Programs, command};
 use crate::processes::{Process, free_ports, until};
 
-/// The stream, and its only subject.
+/// The name of the stream and of its only subject.
 const STREAM: &str = "bench";
 
 pub async fn start(programs: &Programs, place: &Path, nodes: &mut Vec<Process>, sync: bool) -> anyhow::Result<Address> {

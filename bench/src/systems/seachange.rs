@@ -12,18 +12,18 @@ use super::{Address, Programs, Tls, command};
 use crate::load::KEY_BYTES;
 use crate::processes::{Process, free_ports, until};
 
-/// The application of apps/bench-1.
+/// The name of the application in apps/bench-1.
 const APPLICATION: &str = "bench";
 
-/// A session of its own.
+/// A client with its own session.
 #[derive(Clone)]
 pub struct Connection {
     client: Client,
-    /// What takes the writes.
+    /// The application that receives the writes.
     application: Arc<str>,
 }
 
-/// Starts so many nodes with the application on them, and gives how they are reached.
+/// Starts `count` nodes, installs the application, and returns the nodes' addresses.
 pub(super) async fn start(
     programs: &Programs,
     place: &Path,
@@ -100,7 +100,7 @@ fn require_credentials(programs: &Programs, place: &Path, address: &str) -> anyh
     Ok(())
 }
 
-/// Installs a package through that node.
+/// Installs a package through the node at `address`.
 pub fn install(programs: &Programs, package: &Path, address: &str) -> anyhow::Result<()> {
     let mut install = command(programs, &programs.seachange);
     install.args(["app", "install"]).arg(package).args(["--at", address]);
@@ -111,7 +111,7 @@ pub fn install(programs: &Programs, package: &Path, address: &str) -> anyhow::Re
     Ok(())
 }
 
-/// A connection that knows all nodes.
+/// Opens a connection that can use any of the nodes.
 pub fn connect(addresses: &[String]) -> anyhow::Result<Connection> {
     connect_in(environment::real::environment(), addresses)
 }
@@ -136,7 +136,8 @@ pub async fn leader(environment: Environment, addresses: &[String]) -> anyhow::R
 }
 
 impl Connection {
-    /// The same session, writing to another application with the same commands and tables.
+    /// Returns a connection with the same session that writes to another application. That application must have the
+    /// same commands and tables.
     pub fn to(&self, application: &str) -> Connection {
         Connection {
             client: self.client.clone(),
@@ -151,7 +152,7 @@ impl Connection {
         Ok(())
     }
 
-    /// A command for each key, with one call for all of them.
+    /// Submits one command per key in a single call.
     pub async fn write_all(&self, keys: &[String], value: &[u8]) -> anyhow::Result<()> {
         let commands = keys.iter().map(|key| Command {
             name: "put".into(),
@@ -164,13 +165,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Adds one to a counter of apps/counter-wat.
+    /// Increments a counter in apps/counter-wat.
     pub async fn count(&self, key: &str) -> anyhow::Result<()> {
         self.client.submit("counter", "count", 1, format!("\"{key}\"")).await?;
         Ok(())
     }
 
-    /// Adds a row at the end of apps/queue-wat: `add`; or takes the first one, too: `turn`.
+    /// Sends a command to apps/queue-wat. `add` appends a row, and `turn` also removes the first row.
     pub async fn queue(&self, command: &'static str, number: u64) -> anyhow::Result<()> {
         self.client
             .submit("queue", command, 1, format!("\"{number:016}\""))
@@ -186,7 +187,7 @@ impl Connection {
     }
 }
 
-/// What the application's command takes: the key, then the value.
+/// Encodes the command's payload: the key followed by the value.
 fn payload(key: &str, value: &[u8]) -> Bytes {
     let mut payload = BytesMut::with_capacity(KEY_BYTES + value.len());
     payload.put_slice(key.as_bytes());

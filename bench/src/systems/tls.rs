@@ -1,4 +1,4 @@
-//! The same certificates for every system that speaks TLS: each side of each connection shows one.
+//! Certificates for mutual TLS, which are the same for every system that uses TLS.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,7 @@ impl Tls {
         self.0.join(name)
     }
 
-    /// The environment of a client of Seachange.
+    /// Returns the environment for a Seachange client that uses the client certificate.
     pub fn environment(&self) -> anyhow::Result<Environment> {
         let environment = environment::real::environment();
         let keeper = Keeper::open(&environment, Files::in_directory(&self.0, "client"))?;

@@ -4,25 +4,26 @@ use environment::Moment;
 
 use crate::limits;
 
-/// Where members may be reached, and which of them to try next. Pure: time comes in.
+/// The known addresses of members, and the choice of which to try next. It performs no I/O, and takes the time as an
+/// argument.
 #[derive(Debug)]
 pub(crate) struct Addresses {
-    /// Those given first, then those learnt.
+    /// The `given` configured addresses, followed by the discovered ones.
     known: Vec<String>,
     given: usize,
-    /// The leader, as last heard.
+    /// The most recently reported leader.
     hint: Option<String>,
     failed: BTreeMap<String, Failure>,
-    /// Who served last, unless it has failed since.
+    /// The address that last served a request, unless it has failed since.
     served: Option<String>,
-    /// Where the next round begins.
+    /// The index at which the next round-robin search begins.
     cursor: usize,
 }
 
 #[derive(Debug)]
 struct Failure {
     at: Moment,
-    /// Nobody answered there; else somebody did, who could not serve.
+    /// `true` if the address did not respond, and `false` if it responded but could not serve.
     unreachable: bool,
 }
 
@@ -44,7 +45,7 @@ impl Addresses {
         }
     }
 
-    /// The members as one of them names them now.
+    /// Replaces the discovered addresses with the member list that a node reported.
     pub(crate) fn learn(&mut self, members: &[String]) {
         if members.is_empty() {
             return;
@@ -58,8 +59,8 @@ impl Addresses {
         self.failed.retain(|address, _| self.known.contains(address));
     }
 
-    /// Somebody says that `leader` leads. Whether that is followed: not to where nobody answered a moment ago, of which
-    /// whoever says it has not heard yet.
+    /// Accepts a hint that `leader` is the leader, and returns whether it will be followed. The hint is ignored if that
+    /// address was just unreachable, because the node that gave it may not have noticed yet.
     pub(crate) fn follow(&mut self, leader: &str, now: Moment) -> bool {
         let suspect = self
             .failed
@@ -71,7 +72,7 @@ impl Addresses {
         !suspect
     }
 
-    /// Nobody answers at the address.
+    /// Records that the address did not respond.
     pub(crate) fn unreachable(&mut self, address: &str, now: Moment) {
         self.note(
             address,
@@ -82,7 +83,7 @@ impl Addresses {
         );
     }
 
-    /// Whoever answers at the address cannot serve, or does not lead.
+    /// Records that the address responded, but cannot serve or is not the leader.
     pub(crate) fn of_no_use(&mut self, address: &str, now: Moment) {
         self.note(
             address,
@@ -103,18 +104,19 @@ impl Addresses {
         self.failed.insert(address.to_owned(), failure);
     }
 
-    /// The address served.
+    /// Records that the address served a request.
     pub(crate) fn served(&mut self, address: &str) {
         self.failed.remove(address);
         self.served = Some(address.to_owned());
     }
 
-    /// Whether somebody else can be asked, and it is not known whether this one answers.
+    /// Returns whether the address is not known to respond and there is an alternative to it.
     pub(crate) fn is_doubtful(&self, address: &str) -> bool {
         self.known.len() > 1 && self.served.as_deref() != Some(address)
     }
 
-    /// The leader if it was named, else in turn the one whose last failure lies furthest back.
+    /// Returns the hinted leader, if any. Otherwise returns the address whose last failure is the oldest, with ties
+    /// broken round-robin.
     pub(crate) fn choose(&mut self) -> String {
         if let Some(hint) = self.hint.take() {
             return hint;

@@ -24,49 +24,50 @@ use crate::wire::{
 };
 use crate::{Error, Options};
 
-/// The operator's calls and all reads, over HTTP. Cloning shares what it knows of the addresses.
+/// An HTTP client for administrative calls and all reads. Clones share the known addresses and their state.
 #[derive(Debug, Clone)]
 pub struct Admin {
     http: Http,
 }
 
 impl Admin {
-    /// For the cluster at those addresses. Connects for each call.
+    /// Creates a client for the cluster at the addresses in `options`. It connects for each call.
     ///
     /// # Errors
-    /// [`Error::Invalid`], as [`Options::check`].
+    /// Returns [`Error::Invalid`] if [`Options::check`] fails.
     pub fn new(environment: Environment, options: Options) -> Result<Admin, Error> {
         Ok(Admin {
             http: Http::new(environment, options)?,
         })
     }
 
-    /// The same calls to that one node only.
+    /// Returns a client that sends its calls only to the given node.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when it is no address.
+    /// Returns [`Error::Invalid`] if the address is invalid.
     pub fn at(&self, address: impl Into<String>) -> Result<Admin, Error> {
         Ok(Admin {
             http: self.http.at(address)?,
         })
     }
 
-    /// The same calls, answered by that very cluster, also where another one has taken over from it.
+    /// Returns a client whose calls are handled by this cluster, even if another cluster has taken over from it.
     #[must_use]
     pub fn here(&self) -> Admin {
         Admin { http: self.http.here() }
     }
 
-    /// What carries the calls.
+    /// Returns the underlying HTTP client.
     #[must_use]
     pub fn http(&self) -> &Http {
         &self.http
     }
 
-    /// A node's view of itself and its cluster. The members it names are asked too from then on.
+    /// Returns a node's view of itself and its cluster. The members that it lists are added to the client's known
+    /// addresses.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn status(&self) -> Result<Status, Error> {
         let status: Status = self.http.get_json("/v1/status").await?;
         let members: Vec<String> = status
@@ -81,23 +82,24 @@ impl Admin {
     /// Returns [`Admin::status`] together with the node's timer backlog.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn status_details(&self) -> Result<crate::wire::StatusDetails, Error> {
         self.http.get_json("/v1/status").await
     }
 
-    /// Whether a node is ready to serve.
+    /// Checks that a node is ready to serve.
     ///
     /// # Errors
-    /// As [`Http::send`]; one that is not ready answers with a problem.
+    /// See [`Http::send`]. A node that is not ready responds with an error.
     pub async fn ready(&self) -> Result<Health, Error> {
         self.http.get_json("/readyz").await
     }
 
-    /// Makes a snapshot at a node, or gives one that is new enough; with the node's address. May take long.
+    /// Creates a snapshot on a node, or reuses one that is recent enough. Returns the node's address and the snapshot.
+    /// This can take a long time.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn snapshot(&self) -> Result<(String, SnapshotRecord), Error> {
         let response = self
             .http
@@ -107,56 +109,58 @@ impl Admin {
         Ok((address, response.json()?))
     }
 
-    /// Bytes of a file of a snapshot from `from` on; none at its end.
+    /// Returns a chunk of a snapshot file, starting at byte `from`. The result is empty at the end of the file.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn snapshot_piece(&self, index: u64, file: &str, from: u64) -> Result<Bytes, Error> {
         let path = format!("/v1/snapshots/{index}/files/{}?from={from}", escape(file));
         self.http.send_for_bytes(&HttpRequest::get(path)).await
     }
 
-    /// Begins a copy of what the first node of those named has to be replayed elsewhere. There is one at a time.
+    /// Starts a copy of the first configured node's data, for replay elsewhere. Only one copy can be in progress at a
+    /// time.
     ///
     /// # Errors
-    /// As [`Http::send_once`].
+    /// See [`Http::send_once`].
     pub async fn begin_copy(&self) -> Result<CopyRecord, Error> {
         let request = HttpRequest::post("/v1/copies", Bytes::new());
         self.http.send_once(&request).await?.json()
     }
 
-    /// Bytes of a snapshot from `from` on, for a copy; none at its end.
+    /// Returns a chunk of a copy's snapshot, starting at byte `from`. The result is empty at the end of the snapshot.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn copy_snapshot(&self, copy: &str, index: u64, from: u64) -> Result<Bytes, Error> {
         let path = format!("/v1/copies/{}/snapshots/{index}?from={from}", escape(copy));
         Ok(self.http.send(&HttpRequest::get(path)).await?.body)
     }
 
-    /// Entries of a node's log from `from` on, for a copy, in the log's own frames; none at its end.
+    /// Returns log entries for a copy, starting at index `from`, in the log's frame format. The result is empty at the
+    /// end of the log.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn copy_entries(&self, copy: &str, from: u64) -> Result<Bytes, Error> {
         let path = format!("/v1/copies/{}/log?from={from}", escape(copy));
         Ok(self.http.send(&HttpRequest::get(path)).await?.body)
     }
 
-    /// Ends a copy, so that another may begin.
+    /// Ends a copy, so that another can start.
     ///
     /// # Errors
-    /// As [`Http::send_once`].
+    /// See [`Http::send_once`].
     pub async fn end_copy(&self, copy: &str) -> Result<(), Error> {
         let request = HttpRequest::delete(format!("/v1/copies/{}", escape(copy)));
         self.http.send_once(&request).await.map(drop)
     }
 
-    /// Makes the first node of those named read and check everything on its disk. May take long, and is not repeated: one
-    /// that finds damage starts again.
+    /// Makes a node read and verify all data on its disk. This can take a long time. A node that finds corruption
+    /// restarts, so the request is not retried once it may have run.
     ///
     /// # Errors
-    /// As [`Http::send_once`].
+    /// See [`Http::send`].
     pub async fn verify(&self) -> Result<VerifyRecord, Error> {
         self.http
             .send(&HttpRequest::post("/v1/verify", Bytes::new()))
@@ -164,76 +168,77 @@ impl Admin {
             .json()
     }
 
-    /// All applications.
+    /// Lists all applications.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn apps(&self) -> Result<ApplicationList, Error> {
         self.http.get_json("/v1/apps").await
     }
 
-    /// One application.
+    /// Returns one application.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn app(&self, name: &str) -> Result<ApplicationInfo, Error> {
         self.http.get_json(&format!("/v1/apps/{}", escape(name))).await
     }
 
-    /// What clients have sent to an application, by command and version.
+    /// Returns the commands that clients have sent to an application, by name and version.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn usage(&self, name: &str) -> Result<UsageList, Error> {
         self.http.get_json(&format!("/v1/apps/{}/usage", escape(name))).await
     }
 
-    /// The tables of an application's version in force.
+    /// Lists the tables of an application's active version.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn tables(&self, application: &str) -> Result<TableList, Error> {
         let path = format!("/v1/apps/{}/tables", escape(application));
         self.http.get_json(&path).await
     }
 
-    /// The members as a node sees them.
+    /// Lists the members, as seen by the responding node.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn members(&self) -> Result<MemberList, Error> {
         self.http.get_json("/v1/members").await
     }
 
-    /// Has every node pass by an entry at which the program fails.
+    /// Makes every node skip a log entry that fails to apply.
     ///
     /// # Errors
-    /// As [`Http::send`]; `skip_refused` where the leader does not stand before it for that reason.
+    /// See [`Http::send`]. The code is `skip_refused` if the leader is not parked at that entry because of such a
+    /// failure.
     pub async fn skip_entry(&self, entry: u64, reason: Option<String>) -> Result<SkipDecided, Error> {
         let body = SkipRequest { reason };
         self.http.post_json(&format!("/v1/entries/{entry}/skip"), &body).await
     }
 
-    /// The entries that were skipped.
+    /// Lists the skipped entries.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn skipped_entries(&self) -> Result<SkippedList, Error> {
         self.http.get_json("/v1/entries/skipped").await
     }
 
-    /// What is set for the cluster as a whole, and what could be.
+    /// Lists the available cluster settings and their values.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn settings(&self) -> Result<SettingList, Error> {
         self.http.get_json("/v1/settings").await
     }
 
-    /// Sets it for the cluster as a whole, or leaves it to the flags of each node again.
+    /// Sets a cluster setting. `None` unsets it, so that each node's flags apply again.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn change_setting(&self, name: &str, value: Option<u64>) -> Result<SettingChanged, Error> {
         let path = format!("/v1/settings/{}", escape(name));
         let request = match value {
@@ -247,51 +252,51 @@ impl Admin {
         self.http.send(&request).await?.json()
     }
 
-    /// The cluster's level, and what stands before the next one.
+    /// Returns the cluster's level and the blockers of the next level.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn level(&self) -> Result<LevelInfo, Error> {
         self.http.get_json("/v1/level").await
     }
 
-    /// Plans who votes.
+    /// Plans a change of the voters.
     ///
     /// # Errors
-    /// As [`Http::send`]; `change_refused` says why not.
+    /// See [`Http::send`]. The error `change_refused` includes the reason.
     pub async fn change_members(&self, asked: &MembersRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/members", asked).await
     }
 
-    /// What a plan of who votes would mean. Nothing is written.
+    /// Returns the effects that a change of the voters would have, without writing anything.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn members_outlook(&self, asked: &MembersRequest) -> Result<MembersOutlook, Error> {
         self.http.post_json("/v1/members/dry-run", asked).await
     }
 
-    /// Has a member lead, or says that it is about to be stopped.
+    /// Transfers leadership to a member, or announces that the member is about to be stopped.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn note_member(&self, member: &str, asked: &MemberRequest) -> Result<MemberNoted, Error> {
         let path = format!("/v1/members/{}", escape(member));
         self.http.post_json(&path, asked).await
     }
 
-    /// Raises the level by one, for good.
+    /// Raises the level by one. This is permanent.
     ///
     /// # Errors
-    /// As [`Http::send`]; `change_refused` says who does not know it yet.
+    /// See [`Http::send`]. The error `change_refused` names the members that do not support the level yet.
     pub async fn raise_level(&self, asked: &RaiseRequest) -> Result<LevelDecided, Error> {
         self.http.post_json("/v1/level/raise", asked).await
     }
 
-    /// Keeps the level as it is until it is released.
+    /// Holds the level at its current value until [`Admin::release_level`] is called.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn hold_level(&self) -> Result<LevelDecided, Error> {
         self.http
             .send(&HttpRequest::post("/v1/level/hold", Vec::new()))
@@ -299,10 +304,10 @@ impl Admin {
             .json()
     }
 
-    /// Lets it rise again.
+    /// Releases the hold, so that the level can rise again.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn release_level(&self) -> Result<LevelDecided, Error> {
         self.http
             .send(&HttpRequest::post("/v1/level/release", Vec::new()))
@@ -310,25 +315,25 @@ impl Admin {
             .json()
     }
 
-    /// What an error code means, as the node has it.
+    /// Returns the node's description of an error code.
     ///
     /// # Errors
-    /// As [`Http::send`]; a code that is not there is a problem of code `not_found`.
+    /// See [`Http::send`]. The code is `not_found` if the error code is unknown.
     pub async fn error(&self, code: &str) -> Result<ErrorInfo, Error> {
         self.http.get_json(&format!("/v1/errors/{}", escape(code))).await
     }
 
-    /// Status, changes and applications as they are, and each again whenever it changes. Connects with the first call
-    /// of [`Watch::next`], and again elsewhere when a connection breaks.
+    /// Watches the status, changes and applications: yields their current values, and then every update. Connects on
+    /// the first call to [`Watch::next`], and reconnects to another node if the connection fails.
     #[must_use]
     pub fn watch(&self) -> Watch {
         Watch::new(self.http.clone())
     }
 
-    /// Brings a module into the log.
+    /// Uploads a module to the log.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn upload_module(&self, module: impl Into<Bytes>) -> Result<ModuleStored, Error> {
         let module = module.into();
         let digest: String = Sha256::digest(&module)
@@ -338,11 +343,11 @@ impl Admin {
         self.http.put_bytes(&format!("/v1/modules/{digest}"), module).await
     }
 
-    /// Sends one command over HTTP and gives, with the reply, the stages of its way. It belongs to no session: it is not
-    /// sent again once it may have been applied.
+    /// Sends one command over HTTP, and returns its reply and its trace. The command has no session, so it is not
+    /// retried once it may have been applied.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn submit_traced(
         &self,
         application: &str,
@@ -361,18 +366,18 @@ impl Admin {
         Ok((response.json()?, trace))
     }
 
-    /// Commands that a node has answered lately, with the stages of their ways.
+    /// Returns the traces of the commands that a node has recently handled.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn traces(&self) -> Result<TraceList, Error> {
         self.http.get_json("/v1/traces").await
     }
 
-    /// What a node counts and times of itself, in Prometheus' text format.
+    /// Returns a node's metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn metrics(&self) -> Result<String, Error> {
         let response = self.http.send(&HttpRequest::get("/metrics")).await?;
         Ok(String::from_utf8_lossy(&response.body).into_owned())
@@ -381,51 +386,52 @@ impl Admin {
     /// Plans a change.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn plan_change(&self, plan: &PlanRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/changes", plan).await
     }
 
-    /// Pauses or resumes the conversion of an application's rows, or sets its pace.
+    /// Pauses or resumes the conversion of an application's rows, or sets its rate.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn steer_conversion(&self, app: &str, asked: &ConversionRequest) -> Result<ConversionSteered, Error> {
         let path = format!("/v1/apps/{}/conversion", escape(app));
         self.http.post_json(&path, asked).await
     }
 
-    /// Takes an application out of service; its data stays.
+    /// Removes an application from service. Its data is retained.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn remove_app(&self, app: &str, reason: Option<String>) -> Result<ApplicationRemoved, Error> {
         let path = format!("/v1/apps/{}/remove", escape(app));
         self.http.post_json(&path, &RemovalRequest { reason }).await
     }
 
-    /// Deletes some of a removed application's rows, and with the last of them the application.
+    /// Deletes one batch of a removed application's rows. The last batch also deletes the application.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn purge_app(&self, app: &str) -> Result<ApplicationPurged, Error> {
         let path = format!("/v1/apps/{}/purge", escape(app));
         self.http.send(&HttpRequest::post(path, Vec::new())).await?.json()
     }
 
-    /// Deletes some rows of a table that the version in force does not name, and with the last of them the table.
+    /// Deletes one batch of rows from a table that the active version does not declare. The last batch also deletes the
+    /// table.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn purge_table(&self, app: &str, table: &str) -> Result<TablePurged, Error> {
         let path = format!("/v1/apps/{}/tables/{}/purge", escape(app), escape(table));
         self.http.send(&HttpRequest::post(path, Vec::new())).await?.json()
     }
 
-    /// Says what a plan would come to, and writes nothing.
+    /// Returns the effects that a plan would have, without writing anything.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn dry_run(&self, plan: &PlanRequest) -> Result<DryRun, Error> {
         let body = serde_json::to_vec(plan).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/changes/dry-run", body)
@@ -434,82 +440,82 @@ impl Admin {
         self.http.send(&request).await?.json()
     }
 
-    /// Changes of every kind, with what all of them have. A node of the first release has none but those of applications.
+    /// Lists changes of every kind, with their common fields. A node of the first release has only application changes.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn all_changes(&self) -> Result<AnyChangeList, Error> {
         self.http.get_json("/v1/changes/all").await
     }
 
-    /// All changes of applications.
+    /// Lists all application changes.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn changes(&self) -> Result<ChangeList, Error> {
         self.http.get_json("/v1/changes").await
     }
 
-    /// One change.
+    /// Returns one change.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn change(&self, id: u64) -> Result<ChangeRecord, Error> {
         self.http.get_json(&format!("/v1/changes/{id}")).await
     }
 
-    /// The record of a change, each time it changes, until it is final. Connects with the first call of
-    /// [`ChangeWatch::next`], and again elsewhere when a connection breaks.
+    /// Watches a change: yields its record after every update, until it reaches a final stage. Connects on the first
+    /// call to [`ChangeWatch::next`], and reconnects to another node if the connection fails.
     #[must_use]
     pub fn watch_change(&self, id: u64) -> ChangeWatch {
         ChangeWatch::new(self.http.clone(), id)
     }
 
-    /// Lets a change go on without voters that are down.
+    /// Lets a change proceed without the given voters, which are down.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn go_on_without(&self, id: u64, nodes: Vec<String>) -> Result<StepTaken, Error> {
         let path = format!("/v1/changes/{id}/without");
         self.http.post_json(&path, &WithoutRequest { nodes }).await
     }
 
-    /// Takes a change back.
+    /// Reverts a change.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn revert(&self, id: u64, reason: Option<String>) -> Result<StepTaken, Error> {
         self.step(id, "revert", reason).await
     }
 
-    /// Makes a change final.
+    /// Finalizes a change.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn finalize(&self, id: u64, reason: Option<String>) -> Result<StepTaken, Error> {
         self.step(id, "finalize", reason).await
     }
 
-    /// Lets a change stay switched beyond its deadline.
+    /// Confirms a change, so that it is not reverted at its deadline.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn confirm(&self, id: u64, reason: Option<String>) -> Result<StepTaken, Error> {
         self.step(id, "confirm", reason).await
     }
 
-    /// Says that what a change's rehearsal found is as it should be.
+    /// Approves the results of a change's rehearsal.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn approve(&self, id: u64, reason: Option<String>) -> Result<StepTaken, Error> {
         self.step(id, "approve", reason).await
     }
 
-    /// Gives a change up before its switch.
+    /// Aborts a change before its switch.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn abort(&self, id: u64, reason: Option<String>) -> Result<StepTaken, Error> {
         self.step(id, "abort", reason).await
     }
@@ -520,10 +526,10 @@ impl Admin {
             .await
     }
 
-    /// One row.
+    /// Returns one row.
     ///
     /// # Errors
-    /// As [`Http::send`]; a row that is not there is a problem of code `row_not_found`.
+    /// See [`Http::send`]. The code is `row_not_found` if the row does not exist.
     pub async fn get_row(
         &self,
         application: &str,
@@ -538,20 +544,20 @@ impl Admin {
             .await
     }
 
-    /// Has the cluster take up to 16 MiB of any bytes, for a command of the application to name.
+    /// Stores a blob of up to 16 MiB, to which a command of the application can then refer.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn store_blob(&self, application: &str, media: &str, bytes: impl Into<Bytes>) -> Result<Blob, Error> {
         let path = format!("/v1/apps/{}/blobs", escape(application));
         let request = HttpRequest::post(path, bytes);
         self.http.send(&request.header("content-type", media)).await?.json()
     }
 
-    /// The bytes that a field of a row refers to.
+    /// Returns the blob to which a field of a row refers.
     ///
     /// # Errors
-    /// As [`Http::send`]; a field that refers to none is a problem of code `row_not_found`.
+    /// See [`Http::send`]. The code is `row_not_found` if the field does not refer to a blob.
     pub async fn get_blob(
         &self,
         (application, table): (&str, &str),
@@ -568,10 +574,10 @@ impl Admin {
         Ok(self.http.send(&HttpRequest::get(path)).await?.body)
     }
 
-    /// Rows in order of key.
+    /// Returns a page of rows in key order.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn scan_rows(&self, application: &str, table: &str, parameters: &RowsParameters) -> Result<Rows, Error> {
         let query = query_string(&[
             ("prefix", parameters.prefix.clone()),
@@ -588,10 +594,10 @@ impl Admin {
             .await
     }
 
-    /// Rows in the order of an index.
+    /// Returns a page of rows in the order of a secondary index.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn scan_index(
         &self,
         application: &str,
@@ -613,17 +619,17 @@ impl Admin {
         self.http.get_json(&path).await
     }
 
-    /// The rows of a table, and each change of them from the one that is asked for on. Connects with the first call of
+    /// Follows a table's feed: its rows, and every change from the requested position on. Connects on the first call to
     /// [`RowChanges::next`].
     #[must_use]
     pub fn row_changes(&self, application: &str, table: &str, parameters: RowChangesParameters) -> RowChanges {
         RowChanges::new(self.http.clone(), application, table, parameters)
     }
 
-    /// Switches the feed of a table on or off: what [`Admin::row_changes`] needs.
+    /// Enables or disables a table's feed, which [`Admin::row_changes`] requires.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn switch_feed(&self, application: &str, table: &str, on: bool) -> Result<FeedSwitched, Error> {
         let path = format!("/v1/apps/{}/tables/{}/changes", escape(application), escape(table));
         let request = match on {
@@ -633,10 +639,10 @@ impl Admin {
         self.http.send(&request.repeat(Repeat::Freely)).await?.json()
     }
 
-    /// Commands that an application has given itself for later.
+    /// Returns a page of an application's timers, which are the commands that it has scheduled for later.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn timers(&self, application: &str, parameters: &TimersParameters) -> Result<Rows, Error> {
         let query = query_string(&[
             ("limit", parameters.limit.map(|limit| limit.to_string())),
@@ -648,10 +654,10 @@ impl Admin {
             .await
     }
 
-    /// Asks an application's query.
+    /// Runs a query of an application.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn query(
         &self,
         application: &str,
@@ -667,31 +673,31 @@ impl Admin {
             .json()
     }
 
-    /// Events of a stream from an offset on; with `follow`, new ones as they come. Connects with the first call of
-    /// [`Events::next`], and again elsewhere, where it stopped, when a connection breaks.
+    /// Reads a stream's events from offset `from`. With `follow`, it also waits for new events. Connects on the first
+    /// call to [`Events::next`]. If the connection fails, it resumes at the same offset on another node.
     #[must_use]
     pub fn events(&self, stream: &str, from: u64, follow: bool) -> Events {
         Events::new(self.http.clone(), stream, Some(from), follow)
     }
 
-    /// Events of a stream as [`Admin::events`], from the first one that it holds.
+    /// Like [`Admin::events`], but starts at the oldest event that the stream retains.
     #[must_use]
     pub fn events_from_start(&self, stream: &str, follow: bool) -> Events {
         Events::new(self.http.clone(), stream, None, follow)
     }
 
-    /// All streams.
+    /// Lists all streams.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn streams(&self) -> Result<StreamList, Error> {
         self.http.get_json("/v1/streams").await
     }
 
-    /// Lets go of the events of a stream before an offset, for good. Done twice is the same as done once.
+    /// Permanently deletes a stream's events before an offset. This is idempotent.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn trim_stream(&self, stream: &str, before: u64) -> Result<StreamTrimmed, Error> {
         let body = serde_json::to_vec(&TrimRequest { before }).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post(format!("/v1/streams/{}/trim", escape(stream)), body)
@@ -700,26 +706,27 @@ impl Admin {
         self.http.send(&request).await?.json()
     }
 
-    /// All named consumers.
+    /// Lists all named consumers.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn consumers(&self) -> Result<ConsumerList, Error> {
         self.http.get_json("/v1/consumers").await
     }
 
-    /// One consumer of a stream.
+    /// Returns one consumer of a stream.
     ///
     /// # Errors
-    /// As [`Http::send`]; one that is not there is a problem of code `unknown_consumer`.
+    /// See [`Http::send`]. The code is `unknown_consumer` if the consumer does not exist.
     pub async fn consumer(&self, stream: &str, name: &str) -> Result<ConsumerRecord, Error> {
         self.http.get_json(&consumer_path(stream, name)).await
     }
 
-    /// Moves a consumer, or makes it.
+    /// Commits a consumer's position, creating the consumer if necessary.
     ///
     /// # Errors
-    /// As [`Http::send`]. A reset that expects nothing is not repeated by itself: it could undo what came between.
+    /// See [`Http::send`]. A reset without an expected position is not retried once it may have been applied, because
+    /// it could undo a later commit.
     pub async fn commit_consumer(
         &self,
         stream: &str,
@@ -746,10 +753,11 @@ impl Admin {
         self.http.send(&request).await?.json()
     }
 
-    /// Pins a consumer to a version of its stream's events; none: it gets them as they were emitted.
+    /// Pins a consumer to one version of its stream's events. With `None`, the consumer receives events as they were
+    /// emitted.
     ///
     /// # Errors
-    /// As [`Http::send`]; a version that its events cannot be brought into is a problem of code `event_version_unserved`.
+    /// See [`Http::send`]. The code is `event_version_unserved` if the events cannot be converted to that version.
     pub async fn pin_consumer(
         &self,
         stream: &str,
@@ -760,10 +768,10 @@ impl Admin {
         self.put_json(path, &PinRequest { event_version }, Repeat::Freely).await
     }
 
-    /// Forgets a consumer.
+    /// Deletes a consumer.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn remove_consumer(&self, stream: &str, name: &str) -> Result<ConsumerRemoved, Error> {
         let request = HttpRequest::delete(consumer_path(stream, name));
         self.http.send(&request).await?.json()

@@ -13,8 +13,8 @@ use crate::wire::frames::{Claim, Get, Outcome, Reply, Row, Submit};
 use crate::wire::{self, Code, CommandOutcome, CommandReply, Consistency, Problem};
 use crate::{Counts, Error, Options, Recovery, limits};
 
-/// Submits commands to a cluster, exactly once each. Cloning shares connections, session and limits; the last clone
-/// that is dropped closes them.
+/// A client that submits commands to a cluster with exactly-once semantics. Clones share the connections, session and
+/// limits. Dropping the last clone closes the connections.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -23,41 +23,42 @@ pub struct Client {
 struct Inner {
     environment: Environment,
     options: Options,
-    /// Bounded by `room`: whoever sends holds places of it.
+    /// The channel to the driver. It is bounded by `room`, because every sender holds permits for its requests.
     requests: mpsc::UnboundedSender<Call>,
     room: Room,
     counters: Arc<Counters>,
 }
 
-/// A command, as [`Client::submit_all`] takes many.
+/// One command for [`Client::submit_all`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
-    /// What the application calls it.
+    /// The name of the command in the application.
     pub name: Cow<'static, str>,
-    /// Version of the payload.
+    /// The version of the payload.
     pub version: u16,
-    /// The payload.
+    /// The encoded payload.
     pub payload: Bytes,
 }
 
-/// How a submitted command ended, and what it took.
+/// The result of a submitted command, with its number of attempts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Traced {
-    /// As [`Client::submit`] gives it.
+    /// The result, as [`Client::submit`] returns it.
     pub result: Result<CommandReply, Error>,
-    /// Times that it was sent: 1 when nothing had to be repeated, 0 when it never left.
+    /// The number of times that the command was sent: 1 if there was no retry, and 0 if it was never sent.
     pub attempts: u32,
 }
 
-/// How a command ended that was sent by [`Client::submit_claimed`].
+/// The result of [`Client::submit_claimed`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Claimed {
-    /// Applied or refused, by this call or by an earlier one under the same session and sequence.
+    /// The command was applied or refused, either by this call or by an earlier one with the same session and sequence
+    /// number.
     Answered(CommandReply),
-    /// The cluster no longer knows the session, or has forgotten what became of the sequence. This call changed nothing
-    /// unless it is in doubt.
+    /// The session has expired, or the cluster no longer has the result for this sequence number. Unless `in_doubt` is
+    /// set, this call had no effect.
     SessionExpired {
-        /// An attempt of this call was left without an answer, and may have been applied.
+        /// Whether an attempt of this call got no response, and may therefore have been applied.
         in_doubt: bool,
     },
 }
@@ -73,10 +74,10 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client of the cluster at those addresses. Connects, and opens its session, when it is first used.
+    /// Creates a client for the cluster at the addresses in `options`. It connects and opens its session on first use.
     ///
     /// # Errors
-    /// [`Error::Invalid`], as [`Options::check`].
+    /// Returns [`Error::Invalid`] if [`Options::check`] fails.
     pub fn connect(environment: Environment, options: Options) -> Result<Client, Error> {
         options.check()?;
         let (requests, callers) = mpsc::unbounded_channel();
@@ -95,13 +96,15 @@ impl Client {
         })
     }
 
-    /// Runs a command, repeating it with the same session and sequence until it is answered or the deadline passes.
-    /// A future that is dropped does not take the command back.
+    /// Submits a command, and retries it with the same session and sequence number until it gets a reply or the
+    /// deadline passes. Dropping the future does not cancel the command.
+    ///
+    /// A refusal by the application is a reply, not an error.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when an attempt was left without an answer, [`Error::Unavailable`] when surely nothing
-    /// was done, [`Error::Problem`] for failures of the application (nothing was changed) and requests that nobody can
-    /// serve. A refusal by the application is a reply.
+    /// - [`Error::OutcomeUnknown`] if an attempt got no response, so the command may have been applied.
+    /// - [`Error::Unavailable`] if the command is known not to have been applied.
+    /// - [`Error::Problem`] if the application failed, which has no effect, or if no node can serve the request.
     pub async fn submit(
         &self,
         application: &str,
@@ -112,7 +115,7 @@ impl Client {
         self.submit_traced(application, command, version, payload).await.result
     }
 
-    /// As [`Client::submit`], and says how often it was sent.
+    /// Like [`Client::submit`], but also returns the number of attempts.
     pub async fn submit_traced(
         &self,
         application: &str,
@@ -142,16 +145,16 @@ impl Client {
         }
     }
 
-    /// Runs many commands of one application, each exactly as [`Client::submit`] would, for much less than a call for each:
-    /// they share one deadline, and the caller wakes once, when all of them have ended. Gives the outcome of each, in the
-    /// order of the commands.
+    /// Submits many commands of one application, each with the same guarantees as [`Client::submit`]. This is much
+    /// cheaper than separate calls, because the commands share one deadline and the caller is woken once, when all have
+    /// completed. Returns the results in the order of the commands.
     ///
-    /// Nothing ties them together in the log: they go there in their order as long as nothing goes wrong, and one that is
-    /// refused, fails or must be sent again holds up no other. Commands beyond [`Options::in_flight_max`] wait until those
-    /// before them have ended.
+    /// The batch is not atomic. Commands enter the log in order unless an error occurs, and a command that is refused,
+    /// fails or must be retried does not delay the others. Commands in excess of [`Options::in_flight_max`] wait until
+    /// earlier ones have completed.
     ///
     /// # Errors
-    /// For each command as [`Client::submit`].
+    /// Each result can have the errors of [`Client::submit`].
     pub async fn submit_all(&self, application: &str, commands: Vec<Command>) -> Vec<Result<CommandReply, Error>> {
         let checked: Vec<Result<(), Error>> = commands
             .iter()
@@ -173,11 +176,12 @@ impl Client {
         results.collect()
     }
 
-    /// Runs a command under a session and sequence that the caller keeps ([`Client::open_session`]), and so can repeat in
-    /// another process: it is applied once however often it is sent. No two commands may share a sequence.
+    /// Submits a command with an idempotency key that the caller manages: a session from [`Client::open_session`] and a
+    /// sequence number. The command is applied at most once however often it is sent, so the caller can retry it from
+    /// another process. Each command must have its own sequence number.
     ///
     /// # Errors
-    /// As [`Client::submit`].
+    /// See [`Client::submit`].
     pub async fn submit_claimed(
         &self,
         claim: Claim,
@@ -210,11 +214,12 @@ impl Client {
         result
     }
 
-    /// Brings somebody else's request to the leader as it is, with its claim. One that carries a claim is repeated as
-    /// it is; one without is never sent again once it may have been received. For nodes that hand requests on.
+    /// Forwards another client's request to the leader unchanged. Nodes use this to forward requests. A request with an
+    /// idempotency key is retried with that key. A request without one is never resent once it may have been received.
     ///
     /// # Errors
-    /// As [`Client::submit`], but every reply of the cluster is a reply here, an expired session too.
+    /// See [`Client::submit`]. However, every reply from the cluster is returned as `Ok`, including one for an expired
+    /// session.
     pub async fn forward(&self, submit: Submit) -> Result<Reply, Error> {
         check(&submit.application, &submit.command, &submit.payload)?;
         let result = match self.ask(Ask::Forward(submit)).await.result {
@@ -226,10 +231,10 @@ impl Client {
         result
     }
 
-    /// Opens a session for somebody else; the client's own needs no call.
+    /// Opens a session for the caller to manage. The client opens its own session automatically.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] or [`Error::Problem`].
+    /// Returns [`Error::Unavailable`] or [`Error::Problem`].
     pub async fn open_session(&self) -> Result<u64, Error> {
         let result = match self.ask(Ask::OpenSession).await.result {
             Ok(Answer::Session(session)) => Ok(session),
@@ -240,12 +245,15 @@ impl Client {
         result
     }
 
-    /// Reads one row by its key: its document in the shape of the version in force, or none where there is no such row,
-    /// and the index that it shows. It is asked again until it is answered or the deadline passes; many may be in flight
-    /// on the one connection, to the leader.
+    /// Reads one row by key from the leader. Returns the log index that the read reflects, and the document in the
+    /// shape of the active version, or `None` if the row does not exist.
+    ///
+    /// The read is retried until it succeeds or the deadline passes. Many reads can be in flight on the same
+    /// connection.
     ///
     /// # Errors
-    /// [`Error::Unavailable`], or [`Error::Problem`] for what nobody can answer: an unknown application or table.
+    /// Returns [`Error::Unavailable`], or [`Error::Problem`] if no node can serve the request, for example because the
+    /// application or table is unknown.
     pub async fn get(
         &self,
         application: &str,
@@ -265,7 +273,7 @@ impl Client {
             Err(error) => Err(error),
         };
         let result = match result {
-            // A copy, since the bytes share a read buffer that is many times larger than most documents.
+            // Copy the document, so that it does not retain the read buffer, which is usually many times larger.
             Ok(Answer::Row(Row { index, document })) => {
                 Ok((index, document.map(|document| Bytes::copy_from_slice(&document))))
             }
@@ -276,20 +284,20 @@ impl Client {
         result
     }
 
-    /// What this client, with all its clones, has done so far.
+    /// Returns the counters of this client and all its clones.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.inner.counters.read()
     }
 
-    /// The last time that the cluster went on without a majority of its members, if that was since this client first connected: then
-    /// commands may be gone that it was told were done.
+    /// Returns the cluster's latest recovery from a lost quorum, if one has occurred since this client first connected.
+    /// In that case, commands that were acknowledged to this client may have been lost.
     #[must_use]
     pub fn recovery(&self) -> Option<Recovery> {
         self.inner.counters.recovery.last()
     }
 
-    /// How it reaches the cluster.
+    /// Returns the client's options.
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.inner.options
@@ -322,7 +330,7 @@ impl Client {
         done.await.unwrap_or_else(|_| Done::unsent(task_ended()))
     }
 
-    /// Gives how each command ended, in their order.
+    /// Submits commands in batches, and returns their outcomes in order.
     async fn ask_together(&self, application: &str, commands: Vec<Command>) -> Vec<Ended> {
         let inner = &self.inner;
         inner.counters.requests.add_many(commands.len() as u64);
@@ -354,7 +362,8 @@ impl Client {
         ended
     }
 
-    /// Hands commands to the driver, as soon as there are places for them: how many, and where their ends will come.
+    /// Waits for permits and passes one batch to the driver. Returns the number of commands, and the receiver for their
+    /// outcomes.
     async fn ask_some(
         &self,
         application: &str,
@@ -395,7 +404,7 @@ impl Client {
     }
 }
 
-/// What no cluster would take is not sent.
+/// Rejects a command that exceeds the protocol's limits, so that it is not sent.
 fn check(application: &str, command: &str, payload: &[u8]) -> Result<(), Error> {
     check_names([("application", application), ("command", command)])?;
     if payload.len() > wire::limits::COMMAND_BYTES_MAX {
@@ -427,12 +436,12 @@ fn check_key(key: &[u8]) -> Result<(), Error> {
     Err(Error::problem(Code::TooLarge, text))
 }
 
-/// Nothing was sent.
+/// Returns the error for a driver that stopped before the request was sent.
 fn no_task() -> Error {
     Error::Unavailable("the client's task has ended with its runtime".into())
 }
 
-/// Something may have been sent.
+/// Returns the error for a driver that stopped after the request may have been sent.
 fn task_ended() -> Error {
     Error::OutcomeUnknown("the client's task has ended with its runtime".into())
 }
@@ -451,7 +460,7 @@ fn command_reply(reply: Reply) -> Result<CommandReply, Error> {
         }
         Outcome::SessionExpired => return Err(Error::OutcomeUnknown("the session has expired".into())),
     };
-    // A copy, since the bytes share a read buffer that is many times larger than most replies.
+    // Copy the reply, so that it does not retain the read buffer, which is usually many times larger.
     Ok(CommandReply {
         index: reply.index,
         outcome,

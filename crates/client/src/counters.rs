@@ -3,30 +3,30 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::wire::frames::HelloAnswer;
 
-/// What a client has done so far.
+/// A snapshot of a client's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Requests that callers made.
+    /// The number of requests that callers made.
     pub requests: u64,
-    /// Requests that ended in an error that the caller saw, a failure of the application too.
+    /// The number of requests that returned an error, including application failures.
     pub failed: u64,
-    /// Requests among those whose outcome is unknown.
+    /// The number of failed requests whose outcome is unknown.
     pub unknown: u64,
-    /// Times that a caller's request was sent.
+    /// The number of times that a caller's request was sent.
     pub attempts: u64,
-    /// Times among those that it had been sent before.
+    /// The number of attempts that were retries.
     pub retries: u64,
-    /// Times that a node named another as the leader, and the client went there.
+    /// The number of times that the client followed a redirect to the leader.
     pub leader_moves: u64,
-    /// Connections made.
+    /// The number of connections established.
     pub connects: u64,
-    /// Connections lost on which requests were waiting for their answers.
+    /// The number of connections that were lost with requests in flight.
     pub disconnects: u64,
-    /// Sessions opened.
+    /// The number of sessions opened.
     pub sessions: u64,
 }
 
-/// The counters behind [`Counts`].
+/// The atomic counters from which [`Counts`] is read.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) requests: Counter,
@@ -41,16 +41,17 @@ pub(crate) struct Counters {
     pub(crate) recovery: Epochs,
 }
 
-/// The cluster has lost most of its members for good, and went on from what one of them held.
+/// A recovery: the cluster permanently lost a majority of its members, and restarted from the data of a surviving one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recovery {
-    /// The cluster's epoch since then; the first is 1.
+    /// The cluster's epoch after the recovery. The initial epoch is 1.
     pub epoch: u64,
-    /// Commands that were acknowledged behind this entry may be gone. What came after the recovery is behind it too.
+    /// Commands that were acknowledged after this log index may have been lost. Entries written since the recovery also
+    /// come after this index.
     pub lost_behind: u64,
 }
 
-/// Epochs of the cluster that connections were made in.
+/// The lowest cluster epoch that a connection has reported, and the latest recovery.
 #[derive(Debug, Default)]
 pub(crate) struct Epochs(Mutex<Option<(u64, Recovery)>>);
 
@@ -68,7 +69,7 @@ impl Epochs {
         }
     }
 
-    /// The last one, if there was one since the first connection.
+    /// Returns the latest recovery, if one has occurred since the first connection.
     pub(crate) fn last(&self) -> Option<Recovery> {
         let heard = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         heard.and_then(|(first, last)| (last.epoch > first).then_some(last))

@@ -1,26 +1,27 @@
 use crate::wire::{Code, Problem};
 
-/// Why a request has no answer that the caller could use.
+/// The error of a client request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It may have been applied, or may still be. Never "failed": find out by looking before asking again.
+    /// The request may have been applied, or may still be. Do not treat it as failed: check its effect before you send
+    /// it again.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// Surely nothing was done.
+    /// The request is known to have had no effect.
     #[error("nothing was done: {0}")]
     Unavailable(String),
-    /// The cluster gave an error.
+    /// The cluster returned an error.
     #[error("{0}")]
     Problem(Box<Problem>),
-    /// The server's answer could not be understood.
+    /// The server's response could not be parsed.
     #[error("the answer of {address} cannot be understood: {what}")]
     Unreadable {
-        /// Who gave it.
+        /// The address of the server.
         address: String,
-        /// What is wrong with it.
+        /// A description of the defect.
         what: String,
     },
-    /// What was asked of the client cannot be done by anybody.
+    /// The client was given invalid arguments, so no retry can succeed.
     #[error("{0}")]
     Invalid(String),
 }
@@ -30,7 +31,7 @@ impl Error {
         Error::Problem(Box::new(Problem::new(code, detail)))
     }
 
-    /// The code that says the same.
+    /// Returns the corresponding error code.
     #[must_use]
     pub fn code(&self) -> Code {
         match self {
@@ -42,13 +43,13 @@ impl Error {
         }
     }
 
-    /// Whether what was asked may have taken effect all the same.
+    /// Returns whether the request may have taken effect despite the error.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         self.code().outcome_unknown()
     }
 
-    /// As a problem, to be handed on.
+    /// Converts the error to a problem, for forwarding to another client.
     #[must_use]
     pub fn to_problem(&self) -> Problem {
         match self {

@@ -1,4 +1,5 @@
-//! Answers that go on, from whichever node answers: events of a stream, a change, everything that happens.
+//! Streaming responses that resume on any available node: stream events, table feeds, and watches of a change or of the
+//! cluster.
 
 use environment::timeout;
 use serde::de::DeserializeOwned;
@@ -9,22 +10,23 @@ use crate::wire::{
 };
 use crate::{Error, limits};
 
-/// Events of a stream, in order and without gaps, from whichever node answers.
+/// A reader of a stream's events. It returns them in order and without gaps, from any available node.
 #[derive(Debug)]
 pub struct Events {
     http: Http,
     stream: String,
-    /// None before the first event of a stream that is read from its start.
+    /// The next offset. `None` before the first event if the stream is read from its start.
     next: Option<u64>,
     follow: bool,
     version: Option<u16>,
     source: Option<Source>,
 }
 
-/// Where events come from.
+/// The open response from which events are read.
 #[derive(Debug)]
 enum Source {
-    /// From a node that knows no other form, or where another version than the one emitted is asked for.
+    /// JSON lines, which are used if the node supports no other format or if events must be converted to another
+    /// version.
     Lines(Option<Lines>),
     Batches(Batches, Option<RecordBatch>),
 }
@@ -41,24 +43,24 @@ impl Events {
         }
     }
 
-    /// With events that were emitted in a later version brought down into this one; none: as they were emitted.
+    /// Requests that events of later versions be downcast to `version`. With `None`, events are returned as they were
+    /// emitted.
     #[must_use]
     pub fn in_version(mut self, version: Option<u16>) -> Self {
         self.version = version;
         self
     }
 
-    /// The next event; none at the end of the stream, unless it is followed. May be dropped while it waits without
-    /// losing anything.
+    /// Returns the next event, or `None` at the end of a stream that is not followed. This method is cancel safe.
     ///
     /// # Errors
-    /// As [`Http::send`], and [`Error::Unreadable`] when the events that come are not those asked for.
+    /// See [`Http::send`]. Returns [`Error::Unreadable`] if the node sends events other than the requested ones.
     pub async fn next(&mut self) -> Result<Option<EventRecord>, Error> {
         loop {
             let event = match self.record().await? {
                 Record::Some(event) => event,
                 Record::End if !self.follow => return Ok(None),
-                // The node that served it is stopping.
+                // The node is shutting down or the connection failed, so reconnect.
                 Record::End | Record::Broken => continue,
             };
             if let Some(next) = self.next
@@ -73,7 +75,8 @@ impl Events {
         }
     }
 
-    /// The offset of the event that comes next; none before the first of a stream that is read from its start.
+    /// Returns the offset of the next event. Returns `None` before the first event if the stream is read from its
+    /// start.
     #[must_use]
     pub fn offset(&self) -> Option<u64> {
         self.next
@@ -122,7 +125,7 @@ impl Events {
         })
     }
 
-    /// What the present source gave is not what was asked for; the next call asks anew.
+    /// Returns the error for unexpected data, and discards the source so that the next call reconnects.
     fn unreadable(&mut self, what: String) -> Error {
         let address = match self.source.take() {
             Some(Source::Lines(Some(lines))) => lines.address().to_owned(),
@@ -133,7 +136,7 @@ impl Events {
     }
 }
 
-/// The next event of `current`, or of the next batch that has one.
+/// Returns the next event of `current`, or of the next batch that has one.
 async fn next_in(
     http: &Http,
     batches: &mut Batches,
@@ -158,7 +161,7 @@ async fn next_in(
     }
 }
 
-/// The record of a change, each time it changes.
+/// A watch that yields a change's record after every update.
 #[derive(Debug)]
 pub struct ChangeWatch {
     http: Http,
@@ -177,11 +180,11 @@ impl ChangeWatch {
         }
     }
 
-    /// The next record that differs from the last; none after one that is final. May be dropped while it waits without
-    /// losing anything.
+    /// Returns the next record that differs from the previous one, or `None` after a record in a final stage. This
+    /// method is cancel safe.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn next(&mut self) -> Result<Option<ChangeRecord>, Error> {
         let path = format!("/v1/changes/{}/watch", self.id);
         let environment = self.http.environment().clone();
@@ -189,7 +192,7 @@ impl ChangeWatch {
         while !self.last.as_ref().is_some_and(|last| last.stage.is_final()) {
             let next = next_record(&self.http, &mut self.lines, &HttpRequest::get(path.as_str())).await;
             let record = match next {
-                // A node that has just started, and has not heard of it yet.
+                // A node that has just started may not know the change yet.
                 Err(Error::Problem(problem)) if problem.code == Code::UnknownChange && self.last.is_some() => {
                     let now = environment.clock.now();
                     if now - *gone_since.get_or_insert(now) >= self.http.options().deadline {
@@ -201,7 +204,7 @@ impl ChangeWatch {
                 next => next?,
             };
             match record {
-                // A node that is asked anew begins with what may be known already, or with what was before that.
+                // After a reconnect, the node can start with the same record or an older one.
                 Record::Some(record) if self.last.as_ref().is_some_and(|last| !is_news(&record, last)) => {}
                 Record::Some(record) => {
                     self.last = Some(record.clone());
@@ -219,7 +222,7 @@ fn is_news(record: &ChangeRecord, last: &ChangeRecord) -> bool {
     record != last && newest(record) >= newest(last)
 }
 
-/// Everything that happens to the cluster, from whichever node answers.
+/// A watch of all updates to the cluster, from any available node.
 #[derive(Debug)]
 pub struct Watch {
     http: Http,
@@ -236,11 +239,11 @@ impl Watch {
         }
     }
 
-    /// The next record. A node that is asked anew begins with how things are, so the same may come again. May be
-    /// dropped while it waits without losing anything.
+    /// Returns the next record. After a reconnect, the node starts with the current state, so records can repeat. This
+    /// method is cancel safe.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn next(&mut self) -> Result<WatchRecord, Error> {
         loop {
             let request = HttpRequest::get("/v1/watch");
@@ -259,7 +262,7 @@ impl Watch {
     }
 }
 
-/// The rows of a table, and then each change of them, from whichever node answers.
+/// A reader of a table's feed: its rows, followed by every later change. It reads from any available node.
 #[derive(Debug)]
 pub struct RowChanges {
     http: Http,
@@ -278,10 +281,11 @@ impl RowChanges {
         }
     }
 
-    /// The next record; none at the end, unless the table is followed. May be dropped while it waits without losing anything.
+    /// Returns the next record, or `None` at the end of a feed that is not followed. This method is cancel safe.
     ///
     /// # Errors
-    /// As [`Http::send`]. A problem of code `changes_gone` means that changes were missed: begin again with the rows.
+    /// See [`Http::send`]. The code `changes_gone` means that changes were missed, so the caller must start again with
+    /// the rows.
     pub async fn next(&mut self) -> Result<Option<RowChange>, Error> {
         loop {
             let RowChangesParameters {
@@ -311,18 +315,18 @@ impl RowChanges {
 
 enum Record<T> {
     Some(T),
-    /// The answer ended as answers do.
+    /// The response ended normally.
     End,
-    /// The connection broke, or fell silent.
+    /// The connection failed or timed out.
     Broken,
 }
 
-/// What comes next of an answer, if it comes in time.
+/// Awaits the next item of a streaming response, with a timeout.
 async fn in_time<T>(http: &Http, next: impl Future<Output = Result<Option<T>, Error>>) -> Result<Record<T>, Error> {
     match timeout(http.environment(), limits::STREAM_SILENCE, next).await {
         Ok(Ok(Some(record))) => Ok(Record::Some(record)),
         Ok(Ok(None)) => {
-            // An answer that ends at once would otherwise be asked for in a circle without a pause.
+            // Pause, because a response that ends immediately would otherwise cause a busy loop.
             http.environment().sleep(limits::PAUSE_MIN).await;
             Ok(Record::End)
         }
@@ -331,7 +335,7 @@ async fn in_time<T>(http: &Http, next: impl Future<Output = Result<Option<T>, Er
     }
 }
 
-/// The next line of `lines`, which are asked for first if there are none.
+/// Returns the next record of `lines`. If no response is open, sends `request` first.
 async fn next_record<T: DeserializeOwned>(
     http: &Http,
     lines: &mut Option<Lines>,
@@ -343,7 +347,7 @@ async fn next_record<T: DeserializeOwned>(
     next_of(http, lines).await
 }
 
-/// The next line of `lines`; none is left where that is the last.
+/// Parses the next non-empty line of `lines`. Sets `lines` to `None` if the response ends or fails.
 async fn next_of<T: DeserializeOwned>(http: &Http, lines: &mut Option<Lines>) -> Result<Record<T>, Error> {
     let Some(current) = lines else {
         return Ok(Record::Broken);

@@ -1,5 +1,4 @@
-//! What comes to a client or to whoever serves one, given bytes that nobody of good will sent: frames, JSON bodies and
-//! manifests.
+//! Property tests of client and server decoders with malformed input: frames, JSON bodies and manifests.
 
 use std::fmt::Debug;
 
@@ -16,7 +15,8 @@ use crate::wire::frames::{
 use crate::wire::v1::record_batch;
 use crate::wire::{self, Code, limits};
 
-/// What a decoder may hold for each byte that is there. A buffer is made large enough for the frame that is announced.
+/// Returns the most memory that a decoder may allocate for an input of this size. It allows for a buffer of the frame
+/// length that a header announces.
 fn may_hold(bytes: usize) -> usize {
     2 * limits::FRAME_BYTES_MAX + (16 << 10) + 64 * bytes
 }
@@ -77,7 +77,7 @@ fn from_server() -> Vec<Vec<u8>> {
     frames_of(said.iter().map(|said| move |out: &mut Vec<u8>| said.encode(300, out)))
 }
 
-/// Each frame alone, and all of them in a row.
+/// Returns each encoded frame separately, followed by their concatenation.
 fn frames_of<E: Debug, F: FnOnce(&mut Vec<u8>) -> Result<(), E>>(said: impl Iterator<Item = F>) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = said
         .map(|encode| {
@@ -90,7 +90,7 @@ fn frames_of<E: Debug, F: FnOnce(&mut Vec<u8>) -> Result<(), E>>(said: impl Iter
     all
 }
 
-/// Reads frames until there is none, and calls `each` with every one of them.
+/// Decodes all frames, and calls `each` for every one.
 fn read(bytes: &[u8], mut each: impl FnMut(&wire::frames::RawFrame)) {
     let mut buffer = BytesMut::from(bytes);
     while let Ok(Some(frame)) = decode(&mut buffer) {
@@ -98,8 +98,8 @@ fn read(bytes: &[u8], mut each: impl FnMut(&wire::frames::RawFrame)) {
     }
 }
 
-/// A body as JSON: what is accepted is accepted again once it is written, and then stays as it is. The first writing may
-/// change it: a line break within a document is written as a blank, so that a record has one line.
+/// Checks that an accepted JSON body can be serialized and parsed again, and is stable from then on. The first
+/// serialization may change it: line breaks in a document become spaces, so that a record fits on one line.
 fn check<T: DeserializeOwned + Serialize + Debug>(bytes: &[u8]) -> Result<(), TestCaseError> {
     let (decoded, peak) = peak_bytes(|| serde_json::from_slice::<T>(bytes));
     prop_assert!(peak <= (16 << 10) + 64 * bytes.len(), "{peak} for {}", bytes.len());
@@ -164,7 +164,7 @@ proptest! {
         let ((), peak) = peak_bytes(|| read(&bytes, |frame| {
             if let Ok(said) = FromClient::decode(frame) {
                 let mut again = Vec::new();
-                // A name for people is cut when it is written, and then it is another.
+                // A display name is truncated when it is encoded, which changes it.
                 if said.encode(frame.correlation, &mut again).is_ok() {
                     read(&again, |twice| {
                         if FromClient::decode(twice) != Ok(said.clone()) {

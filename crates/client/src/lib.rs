@@ -1,10 +1,13 @@
-//! The Rust client of Seachange and, in [`wire`], the types of its public API.
+//! The Rust client for Seachange. The [`wire`] module has the types of the public API.
 //!
-//! [`Client`] submits commands over the framed protocol: it opens its session, follows the leader, keeps many requests
-//! in flight on one connection, repeats with the same session and sequence, and says so when an outcome could not be
-//! learnt. [`Admin`] does everything else over HTTP, by [`Http`]. This crate never knows the deterministic half or a
-//! node: it sees the cluster as any program outside does, and it reaches the world through an
-//! [`environment::Environment`] only.
+//! [`Client`] submits commands over the binary client protocol. It opens a session, follows the leader, pipelines
+//! requests on one connection, retries with the same session and sequence number, and reports when an outcome is
+//! unknown. [`Admin`] provides all other operations over HTTP, using [`Http`].
+//!
+//! This crate depends on neither the state machine nor the node, so it sees the cluster as any external program does.
+//! It performs all I/O through an [`environment::Environment`].
+
+#![warn(missing_docs)]
 
 mod addresses;
 mod admin;

@@ -1,70 +1,74 @@
-//! Every limit of the client.
+//! The client's limits and timeouts.
 
 use std::time::Duration;
 
 use crate::wire;
 
-/// For how long a request is tried, unless the options say otherwise.
+/// The default time for which a request is retried.
 pub const DEADLINE: Duration = Duration::from_secs(30);
-/// Requests in flight at most: a quarter of the cluster's window for one session, so that a repeat is always known.
+/// The maximum number of requests in flight. It is a quarter of the cluster's session window, so that the cluster
+/// always recognizes a retry.
 pub const IN_FLIGHT_MAX: usize = (wire::limits::SESSION_WINDOW / 4) as usize;
-/// Commands of one call that go to the driver as one, and give their places among the requests in flight back as one; of
-/// a call with more, the next go when there are places for them.
+/// The maximum number of commands that are passed to the driver as one batch, and that release their permits together.
+/// A larger call is split, and each batch is sent when permits are available.
 pub const TOGETHER_MAX: usize = IN_FLIGHT_MAX / 4;
-/// Bytes of commands in flight at most; further ones wait. More would only lie in buffers, and run out of time there.
+/// The maximum total size of the commands in flight. Further commands wait, because they would only time out in
+/// buffers.
 pub const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
-/// How far apart the client lets its own outstanding sequences lie; half the cluster's window, so that what another
-/// attempt still carries through the network lies inside it too.
+/// The maximum distance between the client's outstanding sequence numbers. It is half the cluster's session window, so
+/// that earlier attempts that are still in the network also fall within the window.
 pub const SEQUENCE_SPREAD_MAX: u64 = wire::limits::SESSION_WINDOW / 2;
-/// For establishing one connection, with the first frame each way.
+/// The timeout for establishing a connection, including the handshake.
 pub const CONNECT: Duration = Duration::from_secs(1);
-/// A connection with requests in flight on which nothing has come for so long is taken for dead. A node answers
-/// `no_leader` long before.
+/// The time without any response after which a connection with requests in flight is considered dead. A node responds
+/// with `no_leader` much sooner.
 pub const SILENCE: Duration = Duration::from_secs(3);
-/// An address that failed is not followed as a hint for so long: the node that gave it has not yet heard.
+/// The time for which leader hints to a failed address are ignored, because the node that gives the hint may not have
+/// noticed the failure yet.
 pub const SUSPECT: Duration = Duration::from_millis(500);
-/// Redirections by first frames that are followed without a request having been answered in between.
+/// The maximum number of handshake redirects that are followed without a successful request in between.
 pub const HOPS_MAX: u32 = 2;
-/// Pause before the second repeat; the first comes at once.
+/// The backoff before the second retry. The first retry is immediate.
 pub const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// Pause before those that follow, at most: a cluster whose leader died has the next one within a second, mostly sooner.
+/// The longest backoff during the fast retries. It is short because a cluster normally elects a new leader within a
+/// second.
 pub const PAUSE_SOON: Duration = Duration::from_millis(80);
-/// So many repeats are made as soon as that.
+/// The number of fast retries.
 pub const REPEATS_SOON: u32 = 12;
-/// Pause before later repeats.
+/// The backoff after the fast retries.
 pub const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// Bytes that a connection reads at once.
+/// The number of bytes that a connection reads at a time.
 pub const READ_BYTES: usize = 64 << 10;
-/// Bytes of frames that are written at once, about.
+/// The approximate number of bytes of frames that are written at a time.
 pub const WRITE_BYTES: usize = 256 << 10;
-/// Messages of connections that wait for the driver.
+/// The capacity of the channel from the connections to the driver.
 pub const EVENTS_MAX: usize = 64;
-/// Messages that the driver takes at once.
+/// The maximum number of messages that the driver receives at a time.
 pub const BATCH_MAX: usize = 1024;
-/// Addresses that the client keeps in mind.
+/// The maximum number of addresses that the client tracks.
 pub const ADDRESSES_MAX: usize = 128;
-/// For one attempt of an HTTP request that only reads, at most.
+/// The longest timeout of one attempt of a read-only HTTP request.
 pub const HTTP_READ_ATTEMPT: Duration = Duration::from_secs(10);
-/// The first attempt of one has this share of its deadline, and each further one twice the time of the one before: a node that
-/// hangs leaves time for others, and an answer that takes long comes all the same.
+/// The divisor of the deadline that gives the timeout of the first attempt of a read-only HTTP request. The timeout
+/// doubles with each attempt, so a node that hangs leaves time to try others, and a slow response still arrives.
 pub const HTTP_READ_SHARE: u32 = 5;
-/// For the first attempt, at least.
+/// The shortest timeout of the first attempt of a read-only HTTP request.
 pub const HTTP_READ_ATTEMPT_MIN: Duration = Duration::from_secs(1);
-/// A followed stream on which nothing has come for so long, not even an empty line, is asked for again elsewhere.
+/// The time without any data, including heartbeats, after which a followed stream is reopened on another node.
 pub const STREAM_SILENCE: Duration = Duration::from_secs(30);
-/// Bytes of one HTTP answer, apart from streams.
+/// The maximum size of an HTTP response body that is not streamed.
 pub const HTTP_BODY_BYTES_MAX: usize = 64 << 20;
-/// Bytes of one line of a stream.
+/// The maximum size of one line of a streamed response.
 pub const LINE_BYTES_MAX: usize = 8 << 20;
 
-/// How long attempt number `repeats` (from 0) of an HTTP request that only reads may take.
+/// Returns the timeout of attempt number `repeats`, counted from 0, of a read-only HTTP request.
 #[must_use]
 pub fn read_attempt(deadline: Duration, repeats: u32) -> Duration {
     let first = (deadline / HTTP_READ_SHARE).max(HTTP_READ_ATTEMPT_MIN);
     first.saturating_mul(1 << repeats.min(8)).min(HTTP_READ_ATTEMPT)
 }
 
-/// The pause before repeat number `repeats` (from 1).
+/// Returns the backoff before retry number `repeats`, counted from 1.
 #[must_use]
 pub fn pause(repeats: u32) -> Duration {
     match repeats {

@@ -2,16 +2,17 @@ use std::time::Duration;
 
 use crate::{Error, limits};
 
-/// How a client reaches a cluster.
+/// The connection options of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// `HOST:PORT` of HTTP of one or more members. The others are learnt.
+    /// The HTTP addresses (`HOST:PORT`) of one or more members. The client discovers the others.
     pub addresses: Vec<String>,
-    /// For how long a request is tried. Reads and streams that are followed: how long they may be interrupted.
+    /// The time for which a request is retried. For reads and followed streams, it is the longest tolerated
+    /// interruption.
     pub deadline: Duration,
-    /// Requests in flight at most, from 1 to [`limits::IN_FLIGHT_MAX`]; further ones wait.
+    /// The maximum number of requests in flight, from 1 to [`limits::IN_FLIGHT_MAX`]. Further requests wait.
     pub in_flight_max: usize,
-    /// For people: what the client is called.
+    /// The client's display name.
     pub name: String,
 }
 
@@ -27,7 +28,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The default ones, to those addresses.
+    /// Returns the default options with the given addresses.
     pub fn new<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Self {
         Options {
             addresses: addresses.into_iter().map(Into::into).collect(),
@@ -35,24 +36,25 @@ impl Options {
         }
     }
 
-    /// With another name.
+    /// Sets the client's display name.
     #[must_use]
     pub fn named(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
         self
     }
 
-    /// With another deadline.
+    /// Sets the deadline.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// What contradicts.
+    /// Validates the options.
     ///
     /// # Errors
-    /// [`Error::Invalid`].
+    /// Returns [`Error::Invalid`] if the addresses are missing, invalid or too many, or if `in_flight_max` is out of
+    /// range.
     pub fn check(&self) -> Result<(), Error> {
         if self.addresses.is_empty() {
             return Err(Error::Invalid(
@@ -78,7 +80,7 @@ impl Options {
     }
 }
 
-/// Whether `address` has the form `HOST:PORT`.
+/// Returns whether `address` has the form `HOST:PORT`.
 fn is_address(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else {
         return false;

@@ -5,19 +5,19 @@ use environment::{Environment, Moment, timeout};
 
 use crate::{Error, Options, limits};
 
-/// Bytes that one permit of the second bound stands for.
+/// The number of bytes that one permit of the byte semaphore represents.
 const UNIT: usize = 1 << 10;
-/// Fewer bytes are bounded by the number of requests alone.
+/// The size below which a request counts only against the limit on the number of requests.
 const SMALL: usize = 4 << 10;
 
-/// What bounds the requests in flight: how many there are, and their bytes.
+/// Limits the number and the total size of the requests in flight.
 #[derive(Debug)]
 pub(crate) struct Room {
     count: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
 }
 
-/// What requests in flight take up of the [`Room`]; given back when it is dropped.
+/// The permits that requests in flight hold from the [`Room`]. They are released on drop.
 #[derive(Debug)]
 pub(crate) struct Places {
     _count: OwnedSemaphorePermit,
@@ -32,8 +32,8 @@ impl Room {
         }
     }
 
-    /// Places for so many requests with so many bytes, as soon as there are any. Whoever waits for bytes holds its places
-    /// already, and whoever holds bytes waits for nothing, so that all get on.
+    /// Waits until permits are available for `count` requests with a total size of `bytes`. Request permits are always
+    /// acquired before byte permits, so callers cannot deadlock.
     pub(crate) async fn take(
         &self,
         (count, bytes): (usize, usize),
@@ -75,7 +75,7 @@ async fn acquire(
         return Some(permit);
     }
     let left = deadline - environment.clock.now();
-    // Seldom needed: within the future of every request, it would make all of them large.
+    // Box the slow path, which is rarely needed and would enlarge the future of every request.
     let place = Box::pin(of.clone().acquire_many_owned(count));
     match Box::pin(timeout(environment, left, place)).await {
         Ok(Ok(permit)) => Some(permit),

@@ -1,4 +1,4 @@
-//! What a certificate says.
+//! Parses X.509 certificates.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,42 +10,44 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use crate::Error;
 use crate::distinguished_name::{common_name, organisations};
 
-/// So many days before it expires a certificate is to be replaced.
+/// The number of days before its expiry from which a certificate should be replaced.
 pub const EXPIRES_SOON_DAYS: u64 = 30;
 
-/// In front of the name of a group, in a certificate of ours: organisations there can be only one of.
+/// The prefix of the URI that names a group in the certificates that Seachange issues. Groups are not stored as
+/// organizations, because these certificates can have only one of those.
 pub(crate) const GROUP_URI: &str = "urn:seachange:group:";
-/// To which every node's certificate of ours belongs, so that the peer port knows it, and other clusters can give it a role.
+/// The group of every node certificate that Seachange issues. The peer port recognizes nodes by it, and other clusters
+/// can grant it a role.
 pub(crate) const NODES_GROUP: &str = "nodes";
 
-/// What of a certificate people and nodes go by.
+/// The fields of a certificate that operators and nodes use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
     /// The most specific common name, or else the first subject alternative name: a client's principal, or a node's name.
     pub name: String,
-    /// Its organisations, and groups that it names otherwise.
+    /// The subject's organizations, and the groups that its subject alternative names list.
     pub groups: BTreeSet<String>,
-    /// Host names and addresses that it is good for.
+    /// The host names and IP addresses for which the certificate is valid.
     pub hosts: Vec<String>,
-    /// Who issued it.
+    /// The issuer's common name.
     pub issuer: String,
-    /// From when on it is good, milliseconds since the Unix epoch.
+    /// The start of the validity period, in milliseconds since the Unix epoch.
     pub begins_ms: u64,
-    /// Until when.
+    /// The end of the validity period, in milliseconds since the Unix epoch.
     pub expires_ms: u64,
-    /// Whether it may issue others.
+    /// Whether this is a CA certificate, which may issue others.
     pub is_authority: bool,
-    /// Whether it is good for whoever is connected to.
+    /// Whether the certificate may be used for server authentication.
     pub is_servers: bool,
-    /// SHA-256 of it, as tools show it.
+    /// The SHA-256 fingerprint, in hexadecimal.
     pub fingerprint: String,
 }
 
 impl Certificate {
-    /// Reads it.
+    /// Parses a DER-encoded certificate.
     ///
     /// # Errors
-    /// It is none.
+    /// Fails if the input is not a valid certificate.
     pub fn read(der: &CertificateDer<'_>) -> Result<Certificate, Error> {
         let unreadable = |error: &dyn std::fmt::Display| Error::Unreadable {
             what: "a certificate",
@@ -75,25 +77,26 @@ impl Certificate {
         })
     }
 
-    /// Its hosts, and its name.
+    /// Returns the certificate's hosts, followed by its name.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         self.hosts.iter().chain([&self.name])
     }
 
-    /// Whether it names that host, or a node of that name.
+    /// Returns whether the certificate is for the given host or node name, ignoring ASCII case.
     #[must_use]
     pub fn is_for(&self, name: &str) -> bool {
         self.names().any(|known| known.eq_ignore_ascii_case(name))
     }
 
-    /// Whether it is marked as a node's.
+    /// Returns whether the certificate belongs to the `nodes` group, which marks it as a node certificate.
     #[must_use]
     pub fn is_in_nodes_group(&self) -> bool {
         self.groups.contains(NODES_GROUP)
     }
 }
 
-/// As in a certificate of a service mesh, or of a person's mail.
+/// Returns a subject alternative name that can identify a principal, such as a service mesh URI, an email address or a
+/// host.
 fn other_name(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::URI(name) if !name.starts_with(GROUP_URI) => Some((*name).to_owned()),
@@ -124,7 +127,7 @@ fn host(name: &GeneralName<'_>) -> Option<String> {
 fn fingerprint(der: &[u8]) -> String {
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, der);
     digest.as_ref().iter().fold(String::new(), |mut text, byte| {
-        // A text takes all that is written to it.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "{byte:02x}");
         text
     })

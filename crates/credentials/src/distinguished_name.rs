@@ -21,7 +21,8 @@ pub(crate) fn common_name(name: &X509Name<'_>) -> String {
         OID_X509_ORGANIZATION_NAME,
         OID_X509_ORGANIZATIONAL_UNIT,
     ];
-    // Directories name a user `uid=ada,cn=users,…`. Beside any other single common name, a user id is only an annotation.
+    // Directories name a user `uid=ada,cn=users,…`. Together with any other single common name, a user id is only an
+    // annotation.
     let is_container_name = |name: String| ["users", "people"].contains(&name.to_lowercase().as_str());
     let is_nested = name.iter_common_name().count() > 1 || name.iter_common_name().map(text).any(is_container_name);
     let is_name = |oid: &Oid<'_>| *oid == OID_X509_COMMON_NAME || (is_nested && *oid == OID_USERID);

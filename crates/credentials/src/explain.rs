@@ -1,4 +1,5 @@
-//! Why a handshake failed, for the log of whoever sees it: what, and what to do. The other side hears no more than TLS tells it.
+//! Turns TLS handshake errors into messages that explain the cause and the remedy. The messages are for the local log;
+//! the remote side receives only the TLS alert.
 
 use std::io;
 use std::pin::Pin;
@@ -8,12 +9,12 @@ use environment::Stream;
 use rustls::{AlertDescription, CertificateError, Error};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Who the other side is.
+/// The role of the remote side of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Other {
-    /// It has connected to here.
+    /// The remote side opened the connection.
     Client,
-    /// It was connected to.
+    /// The local side opened the connection.
     Server,
 }
 
@@ -26,7 +27,7 @@ impl Other {
     }
 }
 
-/// The error with its reason in front.
+/// Replaces a TLS error with an explanation. Other errors are returned unchanged.
 pub(crate) fn explained(other: Other, error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
@@ -62,7 +63,7 @@ fn of_certificate(why: &CertificateError) -> String {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not good yet: one of the two machines' clocks is wrong".to_owned()
         }
-        // One of another authority that has the same name.
+        // A bad signature means that the issuer is a different CA with the same name as a trusted one.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "no authority that is trusted here has issued it: name that one's certificate with --ca".to_owned()
         }
@@ -77,7 +78,7 @@ fn of_certificate(why: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "it is made for another purpose: nodes need one that is good for servers and clients".to_owned()
         }
-        // The library has no variant of its own for it.
+        // rustls has no dedicated variant for this error.
         CertificateError::Other(why) if why.to_string().contains("CaUsedAsEndEntity") => {
             "it is self-signed, or an authority's own: use one that the cluster's authority has issued (seachange cert)"
                 .to_owned()
@@ -86,7 +87,7 @@ fn of_certificate(why: &CertificateError) -> String {
     }
 }
 
-/// A name as the library shows it: `DnsName("a")`.
+/// Extracts the name from rustls's formatting, such as `DnsName("a")`.
 fn name_in(shown: &str) -> &str {
     let name = shown.split_once('(').map_or(shown, |(_, name)| name);
     name.trim_end_matches(')').trim_matches('"')
@@ -94,7 +95,7 @@ fn name_in(shown: &str) -> &str {
 
 fn of_alert(alert: AlertDescription) -> String {
     let text = match alert {
-        // The second: one that it trusts has the same name.
+        // `DecryptError` means that the remote side trusts a different CA with the same name.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
             "it does not trust the authority that has issued this side's certificate (--ca)"
         }
@@ -110,8 +111,8 @@ fn of_alert(alert: AlertDescription) -> String {
     text.to_owned()
 }
 
-/// A connection to a server. Under TLS 1.3 a client has ended its handshake before the server looks at its certificate, so a refusal
-/// comes with the first read (RFC 8446, section 2).
+/// A client connection that explains TLS errors on reads. In TLS 1.3, the client completes its handshake before the
+/// server verifies the client's certificate, so a rejection arrives with the first read (RFC 8446, section 2).
 pub(crate) struct Explaining<S>(pub S);
 
 impl<S: Stream> AsyncRead for Explaining<S> {

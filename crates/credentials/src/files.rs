@@ -1,4 +1,4 @@
-//! The files that certificates, keys and authorities lie in, as people and tools write them: PEM with whatever stands around it, or DER.
+//! Reads certificate, key and CA files. They may be DER, or PEM with arbitrary surrounding text.
 
 use std::path::{Path, PathBuf};
 
@@ -7,86 +7,86 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::Certificate;
 
-/// Bytes of a file with certificates, or a key.
+/// The maximum size of a certificate or key file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Why there is no TLS with these files.
+/// An error in the certificate, key or CA files.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read.
     #[error("{} cannot be read: {why}", path.display())]
     File {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The reason, usually from the operating system.
         why: String,
     },
-    /// It holds something else.
+    /// A file does not have the expected kind of content.
     #[error("{} holds no {what}: give a file in PEM or DER{hint}", path.display())]
     Holds {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What it is to hold.
+        /// The expected kind of content.
         what: &'static str,
-        /// What it seems to hold.
+        /// A message suffix that describes what the file appears to contain. It may be empty.
         hint: &'static str,
     },
-    /// What it holds cannot be read.
+    /// The content cannot be parsed.
     #[error("{what} cannot be read: {why}")]
     Unreadable {
-        /// What.
+        /// The kind of content.
         what: &'static str,
-        /// Why.
+        /// The parser's error message.
         why: String,
     },
-    /// Certificate and key do not belong together, or are of a kind that TLS does not take.
+    /// The certificate and key do not match, or are of a type that TLS does not support.
     #[error("certificate and key cannot be used: {0}")]
     Unusable(String),
-    /// One was given without the other.
+    /// Only one of the certificate and the key was specified.
     #[error("a certificate and its key go together: give both (--certificate and --certificate-key), or neither")]
     Half,
-    /// Nobody is trusted.
+    /// No trusted certificate authority was specified.
     #[error("no authority is named whose certificates are taken: give its certificate with --ca")]
     NoAuthority,
 }
 
-/// Where they lie.
+/// The paths of the TLS files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Files {
-    /// Certificates of the authorities whose certificates are taken.
+    /// The certificates of the trusted certificate authorities.
     pub authorities: Option<PathBuf>,
-    /// The own certificate, with those between it and an authority.
+    /// The local certificate, followed by any intermediate certificates.
     pub certificate: Option<PathBuf>,
-    /// Its key.
+    /// The private key of the local certificate.
     pub key: Option<PathBuf>,
 }
 
-/// What they hold.
+/// The parsed contents of the TLS files.
 #[derive(Debug)]
 pub struct Material {
-    /// Those who are trusted.
+    /// The certificates of the trusted certificate authorities.
     pub authorities: Vec<CertificateDer<'static>>,
-    /// The own certificate first.
+    /// The local certificate chain, starting with the local certificate.
     pub chain: Vec<CertificateDer<'static>>,
-    /// Its key.
+    /// The private key of the local certificate.
     pub key: Option<PrivateKeyDer<'static>>,
 }
 
 impl Files {
-    /// Whether any is named.
+    /// Returns whether any path is set.
     #[must_use]
     pub fn are_named(&self) -> bool {
         self.authorities.is_some() || self.certificate.is_some() || self.key.is_some()
     }
 
-    /// Their bytes, to see whether they have changed.
+    /// Reads the contents of the three files, which can be compared to detect changes.
     pub(crate) fn bytes(&self) -> Result<[Vec<u8>; 3], Error> {
         let all = [&self.authorities, &self.certificate, &self.key];
         let [authorities, certificate, key] = all.map(|path| path.as_deref().map_or(Ok(Vec::new()), read));
         Ok([authorities?, certificate?, key?])
     }
 
-    /// What they hold.
+    /// Parses the contents that [`Files::bytes`] returned.
     pub(crate) fn open(&self, [authorities, certificate, key]: &[Vec<u8>; 3]) -> Result<Material, Error> {
         let trusted = self.authorities.as_deref().ok_or(Error::NoAuthority)?;
         let (chain, key) = match (&self.certificate, &self.key) {
@@ -105,10 +105,10 @@ impl Files {
     }
 }
 
-/// The certificates in a file.
+/// Parses all certificates in a file's contents.
 ///
 /// # Errors
-/// There is none.
+/// Fails if there is no certificate, or if the PEM encoding is invalid.
 pub(crate) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     if bytes.first() == Some(&DER_FIRST_BYTE) {
         return Ok(vec![CertificateDer::from(bytes.to_vec())]);
@@ -124,10 +124,10 @@ pub(crate) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
     }
 }
 
-/// The certificates of authorities in a text, in DER.
+/// Parses CA certificates from PEM text, and returns them in DER.
 ///
 /// # Errors
-/// There is none, or one is no authority's.
+/// Fails if there is no certificate, or if one of them is not a CA certificate.
 pub fn authorities_in(pem: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let found = certificates(Path::new("what was sent"), pem)?;
     for certificate in &found {
@@ -150,7 +150,7 @@ pub(crate) fn private_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'st
     parsed.ok_or_else(|| holds(path, "private key", bytes))
 }
 
-/// How every certificate and key in DER begins: with a sequence.
+/// The first byte of every DER certificate and key, which is the SEQUENCE tag.
 const DER_FIRST_BYTE: u8 = 0x30;
 
 fn holds(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
@@ -168,10 +168,10 @@ fn holds(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
     Error::Holds { path, what, hint }
 }
 
-/// A small file of text, such as a token.
+/// Reads a small text file, such as a token.
 ///
 /// # Errors
-/// It cannot be read, or is no text.
+/// Fails if the file cannot be read or does not contain text.
 pub fn read_text(path: &Path) -> Result<String, Error> {
     String::from_utf8(read(path)?).map_err(|_| Error::File {
         path: path.to_path_buf(),
@@ -179,7 +179,7 @@ pub fn read_text(path: &Path) -> Result<String, Error> {
     })
 }
 
-/// A small file whole; text comes as UTF-8.
+/// Reads a whole file of at most [`FILE_BYTES_MAX`] bytes. Text is converted to UTF-8.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let failed = |why: String| Error::File {
         path: path.to_path_buf(),
@@ -196,7 +196,8 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     Ok(text_of(&bytes).map_or(bytes, String::into_bytes))
 }
 
-/// Windows PowerShell writes UTF-16. A byte-order mark would hide the block of PEM behind it, also where files were joined.
+/// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. Removes all byte order marks, including those between
+/// concatenated files, because a mark would hide the PEM block after it.
 fn text_of(bytes: &[u8]) -> Option<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes.as_chunks().0.iter().copied().map(unit);

@@ -8,16 +8,18 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{Keeper, Proof};
 
-/// A connection between two members, which ends once the cluster takes no such one any more. Members connect again at once.
+/// A connection between two members that fails as soon as the cluster's security settings no longer allow it. Members
+/// then reconnect immediately.
 pub(crate) struct Guarded {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) keeper: Arc<Keeper>,
-    /// What the caller has shown; none: it is a connection without TLS.
+    /// The certificate that the caller presented. `None` for a plaintext connection.
     pub(crate) proof: Option<Proof>,
 }
 
 impl Guarded {
-    /// What was asked before is still answered.
+    /// Fails if the caller's certificate is no longer accepted. Only reads check this, so earlier requests still get
+    /// their responses.
     fn may_read(&self) -> io::Result<()> {
         match &self.proof {
             Some(proof) if !self.keeper.takes(proof) => Err(aborted("its certificate is not taken any more")),
@@ -25,7 +27,8 @@ impl Guarded {
         }
     }
 
-    /// Members write to each other all the time.
+    /// Fails if the connection is plaintext and the cluster now requires TLS. Checking on writes is sufficient, because
+    /// members write to each other constantly.
     fn may_write(&self) -> io::Result<()> {
         match self.proof.is_none() && self.keeper.takes_tls_only() {
             true => Err(aborted("nothing but TLS is taken any more")),

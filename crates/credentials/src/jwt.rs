@@ -1,4 +1,4 @@
-//! Tokens of an organisation's identity provider (JSON Web Tokens, RFC 7519), checked against a file with the keys that it publishes.
+//! Verifies JSON Web Tokens (RFC 7519) from an identity provider against a file with the provider's public keys.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,38 +16,38 @@ use serde_json::{Map, Value};
 use crate::Error;
 use crate::files::read;
 
-/// How often the file of keys is looked at, at most.
+/// The minimum interval between checks of the key file for changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// Clocks of the provider may be so much ahead.
+/// The maximum time by which the provider's clock may be ahead.
 const AHEAD_MAX: Duration = Duration::from_secs(60);
 
-/// Which of them are taken, and what they say.
+/// The settings that determine which JWTs are accepted and how their claims are interpreted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtRules {
-    /// The file of keys: a JWK set, or public keys in PEM.
+    /// The key file: a JWK set, or public keys in PEM.
     pub keys: PathBuf,
-    /// Who must have issued them.
+    /// The required issuer (`iss`).
     pub issuer: String,
-    /// For whom.
+    /// The required audience (`aud`).
     pub audience: String,
     /// The claim that names the principal.
     pub principal: String,
-    /// The claim that lists its groups.
+    /// The claim that lists the principal's groups.
     pub groups: String,
 }
 
-/// What one says.
+/// The identity that a verified JWT establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtHolder {
-    /// The principal.
+    /// The principal's name.
     pub name: String,
-    /// Its groups.
+    /// The principal's groups.
     pub groups: BTreeSet<String>,
-    /// From when on it is not taken, milliseconds since the Unix epoch.
+    /// The expiry time of the token, in milliseconds since the Unix epoch.
     pub expires_ms: u64,
 }
 
-/// Reads them. The keys are read again when their file changes.
+/// A JWT verifier. It reloads its keys when the key file changes.
 pub struct Jwts {
     rules: JwtRules,
     clock: Arc<dyn Clock>,
@@ -76,10 +76,10 @@ impl std::fmt::Debug for Jwts {
 }
 
 impl Jwts {
-    /// Reads the keys.
+    /// Loads the keys.
     ///
     /// # Errors
-    /// There are none that can be used.
+    /// Fails if the file cannot be read or contains no usable key.
     pub fn open(environment: &Environment, rules: JwtRules) -> Result<Arc<Jwts>, Error> {
         let bytes = read(&rules.keys)?;
         let clock = environment.clock.clone();
@@ -96,17 +96,17 @@ impl Jwts {
         }))
     }
 
-    /// What a token says, if it is good now.
+    /// Verifies a token at the current time, and returns its holder.
     ///
     /// # Errors
-    /// Why not, for the log. The token is no part of it.
+    /// Returns the reason for the rejection, which is meant for the log. It never contains the token.
     pub fn read(&self, token: &str) -> Result<JwtHolder, String> {
         let head = decode_header(token).ok_or("it is neither a cluster's token nor a JWT")?;
         let mut validation = Validation::new(head.alg);
         validation.set_issuer(&[&self.rules.issuer]);
         validation.set_audience(&[&self.rules.audience]);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        // By this node's clock, below.
+        // Expiry is checked later, against the environment's clock.
         validation.validate_exp = false;
         let keys = self.keys();
         let fitting = keys.iter().filter(|key| {
@@ -144,7 +144,7 @@ impl Jwts {
         let now = self.clock.wall_ms();
         let ms = |claim: &str| {
             let seconds = claims.get(claim).and_then(Value::as_f64);
-            // A float becomes the nearest number that there is.
+            // The cast saturates if the value is out of range.
             seconds.map(|seconds| (seconds * 1000.0) as u64)
         };
         let expires_ms = ms("exp").unwrap_or_default();
@@ -168,7 +168,8 @@ impl Jwts {
         })
     }
 
-    /// Those in the file. What cannot be used changes nothing, and is told once.
+    /// Returns the current keys, reloading them if the file has changed. If the file is unusable, the previous keys
+    /// stay in use and the error is logged once.
     fn keys(&self) -> Arc<Vec<Key>> {
         let mut state = self.state.lock();
         let now = self.clock.now();
@@ -221,7 +222,8 @@ fn is_unverified(claims: &Map<String, Value>, principal: &str, name: &str) -> bo
     is_denied(&format!("{principal}_verified")) || (is_email && is_email_denied)
 }
 
-/// The claim of that name, or what lies there with dots for objects within objects: `realm_access.roles`.
+/// Returns the claim with this name. If there is no such claim, dots in the name select nested objects, as in
+/// `realm_access.roles`.
 fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| {
         let (first, rest) = name.split_once('.')?;
@@ -229,7 +231,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     })
 }
 
-/// Public keys alone: with a shared secret any node could make tokens.
+/// Parses the key file. Only public keys are accepted, because a shared secret would let any node issue tokens.
 fn keys_in(path: &Path, bytes: &[u8]) -> Result<Vec<Key>, Error> {
     let text = String::from_utf8_lossy(bytes);
     let text = text.trim();
@@ -254,7 +256,7 @@ fn keys_in(path: &Path, bytes: &[u8]) -> Result<Vec<Key>, Error> {
     })
 }
 
-/// Keys of a kind that is not known are for others.
+/// Parses a JWK set or a single JWK. Keys of unsupported types are ignored.
 fn jwks(text: &str) -> Vec<Key> {
     let Ok(Value::Object(mut object)) = json::parse(text) else {
         return Vec::new();

@@ -1,4 +1,5 @@
-//! Speaks TLS with what lies in the files, and reads them again when they change: a certificate is replaced while everything serves.
+//! Provides TLS from certificate files, and reloads them when they change, so that certificates can be replaced without
+//! downtime.
 
 use std::fmt;
 use std::io;
@@ -23,45 +24,46 @@ use crate::files::Error;
 use crate::lately::Lately;
 use crate::{Certificate, Files, Material, PeerNames, Proof, Rewound, TLS_FIRST_BYTE};
 
-/// How often the files are looked at, at most: they are small.
+/// The minimum interval between checks of the files for changes. The files are small, so a check is cheap.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// For how long, and for how many bytes, a connection stays open once its handshake was refused.
+/// The longest time for which a connection is drained after a failed handshake.
 const LINGER_MAX: Duration = Duration::from_millis(500);
+/// The maximum number of bytes that are drained after a failed handshake.
 const LINGER_BYTES_MAX: u64 = 64 << 10;
-/// Connections that can be taken up again without a whole handshake.
+/// The number of TLS sessions that are cached for resumption.
 const SESSIONS_KEPT: usize = 4096;
 const OWN_NOT_TAKEN: &str = "its own certificate would not be taken: it needs one that is good now, for servers and clients, and of an \
                              authority that is trusted (--ca, seachange tls trust)";
 
-/// Who connects.
+/// The kind of caller that a port accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Clients: with a certificate, or without one.
+    /// Clients, for which a certificate is optional.
     Clients,
-    /// Other nodes: each shows its certificate.
+    /// Other nodes, which must present a certificate.
     Nodes,
 }
 
-/// A connection that came in.
+/// An accepted connection.
 pub struct Accepted {
-    /// What is said on it.
+    /// The connection's data stream, decrypted if it uses TLS.
     pub stream: Box<dyn Stream>,
-    /// Whether it is TLS.
+    /// Whether the connection uses TLS.
     pub is_secure: bool,
-    /// The other side's certificate, if it has shown one.
+    /// The remote side's certificate, if it presented one.
     pub certificate: Option<Certificate>,
-    /// By which it is looked at again, while the connection is open.
+    /// The data that is needed to verify the certificate again while the connection is open.
     pub proof: Option<Proof>,
 }
 
-/// Holds what TLS needs. Share it: there is one for a process.
+/// The TLS configuration of a process, which reloads its files when they change. Create one per process and share it.
 pub struct Keeper {
     files: Files,
     peer_names: PeerNames,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
     only_secured: AtomicBool,
-    /// Counts what was taken in, files or authorities.
+    /// Incremented whenever the files are reloaded or the cluster's security settings change.
     generation: AtomicU64,
     lately: Lately,
 }
@@ -69,14 +71,14 @@ pub struct Keeper {
 struct State {
     looked: Moment,
     bytes: [Vec<u8>; 3],
-    /// What counts for the whole cluster.
+    /// The cluster-wide security settings.
     security: Security,
-    /// Why what lies there now cannot be used, as was told already.
+    /// The last reload error, which has already been logged.
     trouble: Option<Error>,
     now: Arc<Ready>,
 }
 
-/// What the files held, ready to be spoken with.
+/// The TLS configurations that were built from the files.
 struct Ready {
     clients: Option<Arc<ServerConfig>>,
     nodes: Option<Arc<ServerConfig>>,
@@ -95,18 +97,18 @@ impl fmt::Debug for Keeper {
 }
 
 impl Keeper {
-    /// Reads the files.
+    /// Loads the TLS files.
     ///
     /// # Errors
-    /// There can be no TLS with them.
+    /// Fails if the files cannot be read or used for TLS.
     pub fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, Error> {
         Keeper::open_among(environment, files, PeerNames::default())
     }
 
-    /// The same for a node that is told which certificates are its peers'.
+    /// Loads the TLS files for a node. `peer_names` determines which certificates belong to its peers.
     ///
     /// # Errors
-    /// There can be no TLS with them.
+    /// Fails if the files cannot be read or used for TLS.
     pub fn open_among(environment: &Environment, files: Files, peer_names: PeerNames) -> Result<Arc<Keeper>, Error> {
         let bytes = files.bytes()?;
         let clock = environment.clock.clone();
@@ -130,7 +132,7 @@ impl Keeper {
         }))
     }
 
-    /// Which certificates are those of nodes.
+    /// Returns the rule that identifies the certificates of nodes.
     #[must_use]
     pub fn peer_names(&self) -> &PeerNames {
         &self.peer_names
@@ -140,24 +142,24 @@ impl Keeper {
         self.generation.load(Ordering::Relaxed)
     }
 
-    /// Whether nothing but TLS is taken, as the cluster has it.
+    /// Returns whether the cluster requires TLS.
     #[must_use]
     pub fn takes_tls_only(&self) -> bool {
         self.only_secured.load(Ordering::Relaxed)
     }
 
-    /// Somebody has come, or asked for something, without TLS.
+    /// Records a plaintext connection or request from a client.
     pub fn saw_plaintext(&self, from: IpAddr) {
         self.lately.plaintext(from.to_canonical(), self.clock.now());
     }
 
-    /// Who has done so lately, and how long ago.
+    /// Returns the addresses that recently used plaintext, each with the time since it last did.
     #[must_use]
     pub fn without_tls(&self) -> Vec<(IpAddr, Duration)> {
         self.lately.without_tls(self.clock.now())
     }
 
-    /// Secures connections as the cluster has it, from now on.
+    /// Applies the cluster's security settings.
     pub fn secure(&self, security: &Security) {
         self.only_secured.store(security.only_secured, Ordering::Relaxed);
         let mut state = self.state.lock();
@@ -174,7 +176,8 @@ impl Keeper {
         }
     }
 
-    /// Why this side, or somebody who was there lately, could not do with that; none: all could.
+    /// Returns the reason why the given settings would lock out this node or a recent client, or `None` if they are
+    /// safe to apply.
     #[must_use]
     pub fn stands_against(&self, security: &Security) -> Option<String> {
         let now = self.clock.now();
@@ -213,22 +216,22 @@ impl Keeper {
         ))
     }
 
-    /// The own certificate.
+    /// Returns the local certificate.
     #[must_use]
     pub fn own(&self) -> Option<Certificate> {
         self.ready().own.clone()
     }
 
-    /// The authorities that are trusted.
+    /// Returns the trusted certificate authorities.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
         self.ready().authorities.clone()
     }
 
-    /// Takes a connection as it comes: as TLS if it begins like that, and else as it is.
+    /// Accepts a connection with TLS if its first byte begins a handshake, and as plaintext otherwise.
     ///
     /// # Errors
-    /// It ended, or the handshake failed; the error says why for people.
+    /// Fails if the connection closes or the handshake fails. The error has a human-readable explanation.
     pub async fn take(&self, mut stream: Box<dyn Stream>, purpose: Purpose) -> io::Result<Accepted> {
         let first = stream.read_u8().await?;
         let stream = Box::new(Rewound::new([first], stream));
@@ -243,10 +246,10 @@ impl Keeper {
         }
     }
 
-    /// Takes a connection that begins with a handshake.
+    /// Accepts a connection that begins with a TLS handshake.
     ///
     /// # Errors
-    /// The handshake failed; the error says why for people.
+    /// Fails if the handshake does. The error has a human-readable explanation.
     pub async fn accept(&self, stream: Box<dyn Stream>, purpose: Purpose) -> io::Result<Accepted> {
         let generation = self.generation();
         let ready = self.ready();
@@ -282,14 +285,16 @@ impl Keeper {
         })
     }
 
-    /// Lets the other side read why it is refused: a socket that is closed with unread bytes is reset, and the alert is lost.
+    /// Drains a rejected connection so that the remote side can read the TLS alert. Closing a socket with unread data
+    /// resets it, which would discard the alert.
     async fn linger(&self, stream: Box<dyn Stream>) {
         let (mut rest, mut nowhere) = (stream.take(LINGER_BYTES_MAX), tokio::io::sink());
         let read = std::pin::pin!(tokio::io::copy(&mut rest, &mut nowhere));
         futures::future::select(read, self.clock.sleep_until(self.clock.now() + LINGER_MAX)).await;
     }
 
-    /// Whether a certificate that was taken once still is. Its holder is there.
+    /// Returns whether a client's previously accepted certificate is still accepted. Also records the client as
+    /// recently active.
     #[must_use]
     pub fn still_takes(&self, proof: &Proof) -> bool {
         let now = self.clock.now();
@@ -299,7 +304,8 @@ impl Keeper {
         self.takes(proof)
     }
 
-    /// The same for a member, which is not waited for: it connects anew once it has another certificate.
+    /// Returns whether a previously accepted certificate is still accepted, without recording its holder as a recent
+    /// client. Members need no such record, because they reconnect when they have a new certificate.
     pub(crate) fn takes(&self, proof: &Proof) -> bool {
         let generation = self.generation();
         if proof.checked.load(Ordering::Relaxed) == generation {
@@ -318,10 +324,11 @@ impl Keeper {
         is_taken
     }
 
-    /// Speaks TLS on a connection that was made to `address`, `HOST:PORT`, whose certificate must be good for that host.
+    /// Performs the client side of a TLS handshake on a connection to `address` (`HOST:PORT`). The server's certificate
+    /// must be valid for that host.
     ///
     /// # Errors
-    /// The handshake failed; the error says why for people.
+    /// Fails if the handshake does. The error has a human-readable explanation.
     pub async fn connect(&self, stream: Box<dyn Stream>, address: &str) -> io::Result<Box<dyn Stream>> {
         let host = host_of(address);
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
@@ -335,12 +342,13 @@ impl Keeper {
         }
     }
 
-    /// Whether the own certificate is a node's, and not a gateway's or a client's.
+    /// Returns whether the local certificate belongs to a node, as opposed to a gateway or a client.
     fn is_nodes(&self, ready: &Ready) -> bool {
         ready.own.as_ref().is_some_and(|own| self.peer_names.admit(own).is_ok())
     }
 
-    /// What the files hold now. What cannot be used changes nothing, and is told once.
+    /// Returns the current configurations, reloading the files if they have changed. If the files are unusable, the
+    /// previous configurations stay in use and the error is logged once.
     fn ready(&self) -> Arc<Ready> {
         let mut state = self.state.lock();
         let now = self.clock.now();
@@ -411,7 +419,7 @@ impl Ready {
             }
         };
         out.resumption = Resumption::in_memory_sessions(SESSIONS_KEPT);
-        // A client's certificate is none to show to others that connect.
+        // A client certificate cannot be used to accept connections.
         if own.as_ref().is_some_and(|own: &Certificate| !own.is_servers) {
             (clients, nodes) = (None, None);
         }
@@ -426,7 +434,8 @@ impl Ready {
     }
 }
 
-/// The authorities that are trusted: those in the files and the cluster's, but for those that it trusts no longer.
+/// Returns the trusted CAs: those in the files and those that the cluster trusts, except for those that the cluster
+/// distrusts.
 fn trusted(material: &Material, security: &Security) -> Vec<CertificateDer<'static>> {
     let clusters = security.trusted.iter().map(|der| CertificateDer::from(der.clone()));
     let all = material.authorities.iter().cloned().chain(clusters);
@@ -444,7 +453,7 @@ fn roots(authorities: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, 
     Ok(Arc::new(roots))
 }
 
-/// Whether a certificate would be taken if connections were secured in that way.
+/// Returns a function that checks whether a certificate chain would be accepted under the given settings.
 fn passes(
     material: &Material,
     security: &Security,
@@ -485,14 +494,14 @@ fn server(
     Ok(Arc::new(config))
 }
 
-/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
+/// Returns the host of `HOST:PORT`, without the brackets of an IPv6 address.
 pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     bare.unwrap_or(host)
 }
 
-/// The environment's clock as TLS asks for it.
+/// Adapts the environment's clock to rustls's `TimeProvider`.
 struct Time(Arc<dyn Clock>);
 
 impl fmt::Debug for Time {
@@ -507,7 +516,7 @@ impl TimeProvider for Time {
     }
 }
 
-/// What the authority's certificate files hold, for whoever only shows them.
+/// Parses a list of DER certificates.
 pub(crate) fn read_all(certificates: &[CertificateDer<'static>]) -> Result<Vec<Certificate>, Error> {
     certificates.iter().map(Certificate::read).collect()
 }

@@ -1,4 +1,5 @@
-//! Who has come lately, and how: so that nobody is locked out unseen when connections are secured in another way.
+//! Tracks recent clients and how they connected, so that a change of the TLS settings does not lock any of them out
+//! unnoticed.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,12 +9,12 @@ use environment::Moment;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 
-/// For so long after its last connection or request somebody counts as there.
+/// The time after its last connection or request for which a client counts as active.
 pub(crate) const THERE: Duration = Duration::from_secs(60);
-/// So many are kept of each kind.
+/// The maximum number of entries in each of the two maps.
 const KEPT_MAX: usize = 1000;
 
-/// See the module.
+/// The recently seen plaintext addresses and client certificates.
 #[derive(Default)]
 pub(crate) struct Lately {
     plaintext: Mutex<BTreeMap<IpAddr, Moment>>,
@@ -21,7 +22,7 @@ pub(crate) struct Lately {
 }
 
 impl Lately {
-    /// Somebody does not speak TLS.
+    /// Records a client that did not use TLS.
     pub fn plaintext(&self, from: IpAddr, now: Moment) {
         let mut all = self.plaintext.lock();
         if all.len() >= KEPT_MAX && !all.contains_key(&from) {
@@ -32,7 +33,7 @@ impl Lately {
         }
     }
 
-    /// Somebody has shown a certificate.
+    /// Records a client that presented a certificate.
     pub fn certificate(&self, name: &str, chain: &[CertificateDer<'_>], now: Moment) {
         let mut all = self.certificates.lock();
         if all.len() >= KEPT_MAX && !all.contains_key(name) {
@@ -44,14 +45,14 @@ impl Lately {
         }
     }
 
-    /// Who is there without TLS, and how long ago it was heard.
+    /// Returns the active plaintext clients, each with the time since it was last seen.
     pub fn without_tls(&self, now: Moment) -> Vec<(IpAddr, Duration)> {
         let all = self.plaintext.lock();
         let heard = all.iter().map(|(from, last)| (*from, now - *last));
         heard.filter(|(_, ago)| *ago < THERE).collect()
     }
 
-    /// The first who is there with a certificate that does not pass.
+    /// Returns the name of the first active client whose certificate chain fails the given check.
     pub fn unfit(&self, now: Moment, passes: impl Fn(&[CertificateDer<'static>]) -> bool) -> Option<String> {
         let all = self.certificates.lock();
         let mut there = all.iter().filter(|(_, (last, _))| now - *last < THERE);

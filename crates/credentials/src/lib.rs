@@ -1,7 +1,11 @@
-//! Who is at the other end of a connection: TLS with certificates, and the tokens that programs show instead of one.
+//! Authentication of the remote side of a connection: TLS with certificates, and the tokens that programs present
+//! instead.
 //!
-//! This crate finds out who somebody is, and never what they may do: that is data in the log. It knows no cluster, and reaches the world
-//! through an [`environment::Environment`], but for the files of certificates and keys, which are the machine's and not the node's.
+//! This crate establishes identities only. Permissions are data in the log, and the crate does not depend on a cluster.
+//! It performs I/O through an [`environment::Environment`], except for certificate and key files, which belong to the
+//! machine instead of the node.
+
+#![warn(missing_docs)]
 
 mod certificate;
 mod distinguished_name;

@@ -1,4 +1,5 @@
-//! Makes the certificates that a cluster needs: an authority of its own, and what that one issues to nodes and clients.
+//! Creates the certificates that a cluster needs: its own certificate authority, and the node and client certificates
+//! that it issues.
 
 use std::path::Path;
 
@@ -13,10 +14,10 @@ use crate::files::{self, Error};
 use crate::keeper::read_all;
 use crate::{Certificate, Files};
 
-/// Clocks of other machines may be so much behind.
+/// The time by which certificates are backdated, to allow for machines whose clocks lag.
 const BEGINS_BEFORE: Duration = Duration::hours(1);
 
-/// So many days a certificate may be good for.
+/// Returns the longest validity period of a certificate, in days.
 #[must_use]
 pub fn days_max() -> u32 {
     100 * 366
@@ -24,23 +25,23 @@ pub fn days_max() -> u32 {
 
 /// A certificate with its key, both in PEM.
 pub struct Made {
-    /// The certificate.
+    /// The certificate, in PEM.
     pub certificate: String,
-    /// Its key: nobody else may read it.
+    /// The private key, in PEM. It must be kept secret.
     pub key: String,
 }
 
-/// Issues certificates.
+/// A certificate authority that can issue certificates.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     now_ms: u64,
 }
 
 impl Authority {
-    /// Makes one of that name, good for so many days.
+    /// Creates a self-signed CA certificate with the given name, valid for `days` days.
     ///
     /// # Errors
-    /// The name cannot stand in a certificate.
+    /// Fails if the name cannot be encoded in a certificate.
     pub fn make(name: &str, days: u32, now_ms: u64) -> Result<Made, Error> {
         let mut parameters = parameters(name, days, now_ms)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -53,10 +54,10 @@ impl Authority {
         })
     }
 
-    /// The one whose certificate and key lie in these files.
+    /// Loads a certificate authority from its certificate and key files.
     ///
     /// # Errors
-    /// They cannot be read, or are no authority's.
+    /// Fails if the files cannot be read, or if the certificate is not a CA certificate.
     pub fn open(certificate: &Path, key: &Path, now_ms: u64) -> Result<Authority, Error> {
         let found = files::certificates(certificate, &files::read(certificate)?)?;
         let about = read_all(&found)?;
@@ -73,20 +74,20 @@ impl Authority {
         Ok(Authority { issuer, now_ms })
     }
 
-    /// Issues one to a node of that name, which is reached at these hosts.
+    /// Issues a certificate for a node that is reachable at `hosts`.
     ///
     /// # Errors
-    /// A name cannot stand in a certificate.
+    /// Fails if a name cannot be encoded in a certificate.
     pub fn node(&self, name: &str, hosts: &[String], days: u32) -> Result<Made, Error> {
         let mut parameters = self.server(name, hosts, days)?;
         parameters.subject_alt_names.push(group(NODES_GROUP)?);
         self.issue(parameters)
     }
 
-    /// The same for a gateway: clients trust it as they trust a node, and the peer port does not take it.
+    /// Issues a certificate for a gateway. Clients trust it as they trust a node's, but the peer port rejects it.
     ///
     /// # Errors
-    /// A name cannot stand in a certificate.
+    /// Fails if a name cannot be encoded in a certificate.
     pub fn gateway(&self, name: &str, hosts: &[String], days: u32) -> Result<Made, Error> {
         self.issue(self.server(name, hosts, days)?)
     }
@@ -102,10 +103,10 @@ impl Authority {
         Ok(parameters)
     }
 
-    /// Issues one to a client, whose principal has that name and belongs to these groups.
+    /// Issues a client certificate for the principal `name`, as a member of `groups`.
     ///
     /// # Errors
-    /// A name cannot stand in a certificate.
+    /// Fails if a name cannot be encoded in a certificate, or if `groups` contains the group of the nodes.
     pub fn client(&self, name: &str, groups: &[String], days: u32) -> Result<Made, Error> {
         let mut parameters = parameters(name, days, self.now_ms)?;
         for name in groups {
@@ -134,17 +135,17 @@ impl Authority {
 }
 
 impl Certificate {
-    /// All certificates in a file.
+    /// Reads all certificates in a file.
     ///
     /// # Errors
-    /// There is none, or one cannot be read.
+    /// Fails if the file has no certificate, or if one of them cannot be parsed.
     pub fn all_in(path: &Path) -> Result<Vec<Certificate>, Error> {
         read_all(&files::certificates(path, &files::read(path)?)?)
     }
 }
 
 impl Files {
-    /// Those of a node or client of that name in a directory, as they are named there.
+    /// Returns the conventional paths for a node or client in a directory: `ca.crt`, `NAME.crt` and `NAME.key`.
     #[must_use]
     pub fn in_directory(directory: &Path, name: &str) -> Files {
         Files {

@@ -1,5 +1,5 @@
-//! The network as somebody with credentials has it: every connection that is made speaks TLS, and whoever makes requests on it finds the
-//! token to show.
+//! A network that applies credentials: outgoing connections use TLS, and clients can obtain the token to present on
+//! them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,33 +14,34 @@ use crate::guarded::Guarded;
 use crate::keeper::host_of;
 use crate::{Accepted, Keeper, Purpose};
 
-/// For so long whoever does not speak TLS is not asked for it again.
+/// The time for which TLS is not attempted again with an address that did not support it.
 const PLAINTEXT_REMEMBERED: Duration = Duration::from_secs(10);
-/// So many of them are remembered.
+/// The maximum number of such addresses that are cached.
 const PLAINTEXT_ADDRESSES_MAX: usize = 256;
 
 /// Whether a connection may be made without TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Plaintext {
-    /// Never.
+    /// Plaintext connections are never allowed.
     Refused,
-    /// Where the other side does not speak it: members get their certificates one after the other.
+    /// Plaintext is allowed if the remote side does not support TLS, so that members can get their certificates one at
+    /// a time.
     Accepted,
 }
 
-/// See the module.
+/// A [`Network`] that adds TLS and a token to another network.
 pub struct SecureNetwork {
     inner: Arc<dyn Network>,
     keeper: Option<Arc<Keeper>>,
     plaintext: Plaintext,
     token: Option<Arc<str>>,
     clock: Arc<dyn Clock>,
-    /// Who did not speak TLS, and when.
+    /// The addresses that did not support TLS, with the time at which that was observed.
     without: Mutex<BTreeMap<String, Moment>>,
 }
 
 impl SecureNetwork {
-    /// The same environment, on whose network this side shows who it is.
+    /// Returns a copy of the environment whose network authenticates with the given certificates and token.
     #[must_use]
     pub fn around(
         environment: Environment,
@@ -113,7 +114,7 @@ impl SecureNetwork {
         Ok((Box::new(Guarded { stream, keeper, proof }), Some(names)))
     }
 
-    /// Whether a connection may do without TLS now.
+    /// Returns whether plaintext connections are currently allowed.
     fn plaintext(&self) -> Plaintext {
         match &self.keeper {
             Some(keeper) if keeper.takes_tls_only() => Plaintext::Refused,
@@ -121,7 +122,7 @@ impl SecureNetwork {
         }
     }
 
-    /// A connection without TLS, which ends once the cluster takes no such one any more.
+    /// Wraps a plaintext connection so that it fails as soon as the cluster requires TLS.
     fn while_allowed(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         match self.keeper.clone() {
             Some(keeper) => Box::new(Guarded {
@@ -148,7 +149,8 @@ impl SecureNetwork {
     }
 }
 
-/// Whether the other side has answered a handshake with something else, or by hanging up.
+/// Returns whether a handshake error indicates that the remote side does not support TLS: it sent something else, or
+/// closed the connection.
 fn is_without(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, InvalidData, UnexpectedEof};
     let kind = error.kind();

@@ -1,25 +1,26 @@
-//! Which certificates of a trusted authority are those of nodes. An organisation's authority issues many others, and whoever is
-//! taken for a node can read and change everything.
+//! Determines which certificates from a trusted CA belong to nodes. An organization's CA issues many other
+//! certificates, and anyone who is accepted as a node can read and modify everything.
 
 use crate::Certificate;
 use crate::certificate::NODES_GROUP;
 
-/// Names of nodes' certificates, each with a star at most. Without any, the group `nodes` marks them.
+/// The name patterns of node certificates, each with at most one `*` wildcard. If there are no patterns, a node
+/// certificate is one in the group `nodes`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerNames(Vec<String>);
 
 impl PeerNames {
-    /// From names with commas between them.
+    /// Parses a comma-separated list of names.
     #[must_use]
     pub fn read(text: &str) -> PeerNames {
         let names = text.split(',').map(|name| name.trim().to_ascii_lowercase());
         PeerNames(names.filter(|name| !name.is_empty()).collect())
     }
 
-    /// Whether a certificate is a node's.
+    /// Checks that a certificate belongs to a node.
     ///
     /// # Errors
-    /// Why not, for people.
+    /// Returns a human-readable reason if it does not.
     pub fn admit(&self, certificate: &Certificate) -> Result<(), String> {
         let name = &certificate.name;
         let is_named = || certificate.names().any(|name| self.has(&name.to_ascii_lowercase()));

@@ -1,4 +1,5 @@
-//! A certificate that somebody has shown, for as long as its connection is open: it may expire, or be taken no more, meanwhile.
+//! The certificate of an open connection. It is retained because it can expire or become untrusted while the connection
+//! is open.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,16 +8,16 @@ use std::time::Duration;
 use environment::Moment;
 use rustls::pki_types::CertificateDer;
 
-/// How often whoever has shown it is noted as being there.
+/// The interval at which a certificate's holder is recorded as a recent client.
 const NOTED_EVERY: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The certificate chain that a caller presented, which can be verified again while its connection is open.
 pub struct Proof {
     pub(crate) name: String,
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// For which authorities it was found good last.
+    /// The generation of the TLS configuration under which the chain was last verified.
     pub(crate) checked: AtomicU64,
-    /// When its holder was noted last, in milliseconds.
+    /// The time at which the holder was last recorded as a recent client, in milliseconds.
     noted: AtomicU64,
 }
 
@@ -36,7 +37,7 @@ impl Proof {
         }
     }
 
-    /// Whether its holder is to be noted once more.
+    /// Returns whether the holder should be recorded as a recent client again, and restarts the interval if so.
     pub(crate) fn is_due(&self, now: Moment) -> bool {
         let (now, noted) = (ms(now), self.noted.load(Ordering::Relaxed));
         let is_due = u128::from(now.saturating_sub(noted)) >= NOTED_EVERY.as_millis();

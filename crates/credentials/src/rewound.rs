@@ -5,20 +5,20 @@ use std::task::{Context, Poll};
 use environment::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The first byte of every connection that speaks TLS: a handshake record (RFC 8446, section 5.1). Nothing else that a node serves
-/// begins with it.
+/// The first byte of every TLS connection, which marks a handshake record (RFC 8446, section 5.1). No other protocol
+/// that a node serves begins with this byte.
 pub const TLS_FIRST_BYTE: u8 = 0x16;
 
-/// A stream whose first bytes have been read and are put back.
+/// A stream that returns some already consumed bytes again before it continues with the underlying stream.
 pub struct Rewound {
     again: Vec<u8>,
-    /// So many of them were read again.
+    /// The number of prefix bytes that have been returned.
     read: usize,
     stream: Box<dyn Stream>,
 }
 
 impl Rewound {
-    /// Puts these bytes back.
+    /// Creates a stream that returns the given bytes first.
     #[must_use]
     pub fn new(again: impl Into<Vec<u8>>, stream: Box<dyn Stream>) -> Self {
         Rewound {

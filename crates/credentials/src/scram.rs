@@ -1,4 +1,4 @@
-//! The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677), with a token as the password.
+//! The server side of SCRAM-SHA-256 (RFC 5802, RFC 7677), with a token as the password.
 
 use std::num::NonZeroU32;
 
@@ -8,20 +8,20 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::hash;
 
-/// The least that clients take. A token has 256 bits of chance, and needs no more.
+/// The lowest iteration count that clients accept. A token has 256 random bits, so it needs no more.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 
-/// What a server keeps of a password.
+/// The keys that a server stores instead of a password.
 #[derive(Clone, Copy)]
 pub struct Keys {
-    /// Checks the client's proof.
+    /// The key that verifies the client's proof.
     pub stored: [u8; 32],
-    /// Signs the server's answer.
+    /// The key that signs the server's final message.
     pub server: [u8; 32],
 }
 
 impl Keys {
-    /// Those of a principal's token.
+    /// Derives the keys from a principal's token.
     #[must_use]
     pub fn of(principal: &str, token: &str) -> Keys {
         Keys::salted(&salt_of(principal), token)
@@ -43,7 +43,8 @@ impl Keys {
     }
 }
 
-/// The salt is sent before it is known which token is meant, so all of a principal's have one. Nor does it tell who exists.
+/// Returns a principal's salt. All of its tokens share one, because the salt is sent before the token is known.
+/// Deriving it from the name also avoids revealing which principals exist.
 fn salt_of(principal: &str) -> [u8; 32] {
     hash(format!("seachange scram {principal}").as_bytes())
 }
@@ -53,19 +54,20 @@ fn sign(key: &[u8], text: &str) -> [u8; 32] {
     tag.as_ref().try_into().unwrap_or_default()
 }
 
-/// An exchange between the client's first message and its last.
+/// The state of an exchange between the client's first and final messages.
 pub struct Exchange {
-    /// Who the client says that it is.
+    /// The principal that the client claims to be.
     pub principal: String,
     /// The server's first message.
     pub challenge: String,
-    /// The client's first message: its header, and the rest.
+    /// The client's first message, split into its GS2 header and the rest.
     first: (String, String),
     nonce: String,
 }
 
 impl Exchange {
-    /// Reads the client's first message; none where it is none, or asks for channel binding or to act for another.
+    /// Parses the client's first message. Returns `None` if it is malformed, or if it requests channel binding or a
+    /// different authorization identity.
     #[must_use]
     pub fn begin(message: &str, own_nonce: &str) -> Option<Exchange> {
         Exchange::salted(message, own_nonce, |principal| salt_of(principal).into())
@@ -87,7 +89,7 @@ impl Exchange {
         })
     }
 
-    /// The server's last message, if the client's proves that it has the password of these keys.
+    /// Verifies the client's final message against `keys`. Returns the server's final message if the proof is valid.
     #[must_use]
     pub fn finish(&self, message: &str, keys: &Keys) -> Option<String> {
         let (said, proof) = message.rsplit_once(",p=")?;
@@ -100,7 +102,7 @@ impl Exchange {
         key.iter_mut()
             .zip(sign(&keys.stored, &signed))
             .for_each(|(byte, mask)| *byte ^= mask);
-        // Older releases of librdkafka put their own nonce in front once more.
+        // Older releases of librdkafka prepend their own nonce a second time.
         let is_proven = nonce.ends_with(&self.nonce) && hash(&key) == keys.stored;
         is_proven.then(|| format!("v={}", STANDARD.encode(sign(&keys.server, &signed))))
     }

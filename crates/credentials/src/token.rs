@@ -1,36 +1,37 @@
-//! Tokens: texts that programs show to say who they are. Whoever has one is whose it is; the cluster keeps a hash.
+//! Bearer tokens, with which programs authenticate. Possession of a token proves the identity. The cluster stores only
+//! its hash.
 
 use std::fmt;
 
 use environment::Chance;
 
-/// In front of every token, so that people and scanners know one when they see it.
+/// The prefix of every token, which lets people and secret scanners recognize one.
 const PREFIX: &str = "seachange-";
-/// Characters of the secret part: 256 bits.
+/// The length of the secret, which encodes 256 bits.
 const SECRET_CHARACTERS: usize = 64;
-/// Characters of the cluster's id.
+/// The length of the cluster id.
 const CLUSTER_CHARACTERS: usize = 16;
 
-/// In the place of a cluster's id in a token that any may take.
+/// The cluster id of a token that any cluster may accept.
 pub const ANY_CLUSTER: u64 = 0;
 
-/// A token as a text: the cluster that has made it, and a secret.
+/// A token in its plaintext form: the id of the issuing cluster, and a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TokenText {
-    /// The cluster that has made it.
+    /// The id of the cluster that issued the token.
     pub cluster: u64,
     secret: String,
 }
 
 impl TokenText {
-    /// Makes one.
+    /// Generates a new token.
     #[must_use]
     pub fn make(cluster: u64, chance: &dyn Chance) -> TokenText {
         let secret = (0..4).map(|_| format!("{:016x}", chance.next_u64())).collect();
         TokenText { cluster, secret }
     }
 
-    /// The token that a text is; none: it is something else.
+    /// Parses a token. Returns `None` if the string is not one.
     #[must_use]
     pub fn read(text: &str) -> Option<TokenText> {
         let (cluster, secret) = text.strip_prefix(PREFIX)?.split_once('-')?;
@@ -47,27 +48,27 @@ impl TokenText {
         Some(TokenText { cluster, secret })
     }
 
-    /// The text itself, to be shown once.
+    /// Returns the token as a string, including its secret. It is meant to be displayed only once.
     #[must_use]
     pub fn reveal(&self) -> String {
         format!("{PREFIX}{:016x}-{}", self.cluster, self.secret)
     }
 
-    /// What is kept of it.
+    /// Returns the hash that the cluster stores.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         hash(self.reveal().as_bytes())
     }
 }
 
-/// It never reaches a log by accident.
+/// Omits the secret, so that it cannot be logged by accident.
 impl fmt::Debug for TokenText {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "TokenText of cluster {:016x}", self.cluster)
     }
 }
 
-/// SHA-256. A secret of 256 bits of chance needs no slower one.
+/// Returns the SHA-256 hash. A secret with 256 random bits does not need a slow password hash.
 #[must_use]
 pub fn hash(secret: &[u8]) -> [u8; 32] {
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, secret);

@@ -1,36 +1,36 @@
-//! The one table of errors: what the cluster says, as a code of the public API. HTTP and frames both answer from it.
+//! The mapping from cluster errors to public API error codes, shared by HTTP and the binary protocol.
 
 use client::wire::{BatchAnswer, BatchOutcome, Code, Problem};
 use machine::{Decision, Failure, FailureCode, Index, Offset, ReadError, SubmitError};
 
-/// A request that is answered with an error. Boxed, because it is far larger than what it stands beside in a `Result`.
+/// An error response. The problem is boxed because it is much larger than the `Ok` value of most results.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal(pub Box<Problem>);
 
 impl Refusal {
-    /// With that code; `detail` says what, why, and what to do.
+    /// Creates an error. `detail` should state what failed, why, and what to do.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Refusal(Box::new(Problem::new(code, detail)))
     }
 
-    /// The request could not be read.
+    /// Creates an error for a request that could not be parsed.
     pub fn malformed(detail: impl Into<String>) -> Self {
         Refusal::new(Code::Malformed, detail)
     }
 
-    /// With the leader's address.
+    /// Adds the leader's HTTP address.
     pub fn with_leader(mut self, leader_http: Option<String>) -> Self {
         self.0.leader_http = leader_http;
         self
     }
 
-    /// With the first event that a stream still holds.
+    /// Adds the offset of the stream's oldest retained event.
     pub fn with_first_offset(mut self, first: Offset) -> Self {
         self.0.first_offset = Some(first.0);
         self
     }
 
-    /// With the entry that it concerns.
+    /// Adds the index of the related log entry.
     pub fn at(mut self, index: Index) -> Self {
         self.0.index = Some(index.0);
         self
@@ -40,7 +40,7 @@ impl Refusal {
         self.0.code
     }
 
-    /// The same as the answer to one command of a batch.
+    /// Converts the error to the result for one line of a batch.
     pub fn in_line(&self, line: u64) -> BatchAnswer {
         BatchAnswer {
             line,
@@ -56,7 +56,7 @@ impl Refusal {
     }
 }
 
-/// Why a request or control entry has no answer. The leader's address is the router's to add.
+/// Converts the failure to submit a request or control entry. The router adds the leader's address.
 pub(crate) fn of_submit(error: &SubmitError) -> Refusal {
     match error {
         SubmitError::NotLeader { .. } => Refusal::new(
@@ -83,7 +83,7 @@ pub(crate) fn of_submit(error: &SubmitError) -> Refusal {
     }
 }
 
-/// A read that was answered with what it did not ask for: a defect of this binary.
+/// Returns the error for a read that produced a value of the wrong type, which indicates a bug.
 pub(crate) fn wrong_value() -> Refusal {
     Refusal::new(
         Code::Internal,
@@ -91,7 +91,7 @@ pub(crate) fn wrong_value() -> Refusal {
     )
 }
 
-/// Why a read gave nothing.
+/// Converts the failure of a read.
 pub(crate) fn of_read(error: &ReadError) -> Refusal {
     match error {
         ReadError::UnknownApplication(_) => Refusal::new(
@@ -155,12 +155,12 @@ pub(crate) fn of_read(error: &ReadError) -> Refusal {
     }
 }
 
-/// A command that failed, and where.
+/// Converts the failure of a command in the entry at `index`.
 pub(crate) fn of_failure(failure: &Failure, index: Index) -> Refusal {
     Refusal::new(of_failure_code(failure.code()), failure.to_string()).at(index)
 }
 
-/// The session is not known any more, or has forgotten the sequence.
+/// Returns the error for a session that has expired or no longer retains the sequence number.
 pub(crate) fn session_expired() -> Refusal {
     Refusal::new(
         Code::SessionExpired,
@@ -169,7 +169,8 @@ pub(crate) fn session_expired() -> Refusal {
     )
 }
 
-/// The machine refused a control entry. Its own names are the API's where the API has them.
+/// Converts the state machine's rejection of a control entry. The machine's code is used directly if the API defines
+/// the same code.
 pub(crate) fn of_refused(code: &str, reason: &str) -> Refusal {
     let general = match code {
         "module_too_large" => Code::TooLarge,
@@ -183,7 +184,7 @@ pub(crate) fn of_refused(code: &str, reason: &str) -> Refusal {
     Refusal::new(general, format!("{reason} ({code})"))
 }
 
-/// A decision that does not belong to the entry proposed: a defect of the node.
+/// Returns the error for a decision that does not match the proposed entry, which indicates a bug in the node.
 pub(crate) fn unexpected(decision: &Decision) -> Refusal {
     Refusal::new(
         Code::Internal,
@@ -191,7 +192,8 @@ pub(crate) fn unexpected(decision: &Decision) -> Refusal {
     )
 }
 
-/// The machine's numbers and the API's are the same, and stay so; each is named here so that a new one is not forgotten.
+/// Converts a failure code. The state machine and the API use the same numbers, but the exhaustive match ensures that a
+/// new code is not missed.
 pub(crate) fn of_failure_code(code: FailureCode) -> Code {
     match code {
         FailureCode::UnknownApplication => Code::UnknownApplication,

@@ -1,4 +1,4 @@
-//! One connection, from its first byte to its end.
+//! The lifecycle of a client connection: TLS, protocol detection, admission and shutdown.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ use crate::timer::EnvironmentTimer;
 use crate::unread_body::UnreadBody;
 use crate::workers::Workers;
 
-/// What all connections share.
+/// The state shared by all connections.
 pub(crate) struct Serving {
     environment: Environment,
     options: EdgeOptions,
@@ -120,7 +120,7 @@ impl Serving {
         }
     }
 
-    /// What serves Kafka's clients behind the same door.
+    /// Starts the Kafka broker, which shares this port's authenticator and workers.
     pub fn broker(&self, cluster: Arc<dyn Cluster>, topics: Arc<dyn Topics>, address: String) -> Arc<Broker> {
         let (limits, stopping) = (self.options.limits.clone(), self.stopping.clone());
         Broker::start(
@@ -134,12 +134,12 @@ impl Serving {
         )
     }
 
-    /// A connection came while all places were taken.
+    /// Counts a connection that arrived while the connection limit was reached.
     pub fn note_late(&self) {
         self.observer.measures.late.increment();
     }
 
-    /// Waits for a place of the connection's own.
+    /// Waits for a regular connection slot. Fails with `overloaded` on timeout.
     async fn admit(&self, place: &Place) -> Result<(), Refusal> {
         let _waits = self.observer.measures.waiting.hold(1);
         if let Ok(true) = timeout(&self.environment, self.options.limits.hold_max, place.wait()).await {
@@ -157,7 +157,7 @@ impl Serving {
     }
 }
 
-/// Serves a connection until either side ends it: by Kafka's protocol, where it has come to a `broker`.
+/// Serves a connection until either side closes it. The connection uses the Kafka protocol if `broker` is set.
 pub(crate) async fn serve(
     serving: &Arc<Serving>,
     stream: Box<dyn Stream>,
@@ -172,7 +172,7 @@ pub(crate) async fn serve(
     let has_to_go = async {
         place.has_to_go().await;
         serving.environment.sleep(limits::LEAVE_TIME_MAX).await;
-        // It may have got its place all the same.
+        // The connection may have obtained a regular slot during the grace period.
         place.has_to_go().await;
     }
     .fuse();
@@ -274,7 +274,7 @@ async fn speak_kafka(
         serving.admit(place).await.map_err(|refusal| refusal.0.detail)?;
     }
     let stream = Rewound::new([first], stream);
-    // No request is so long that its length begins as TLS does.
+    // The first byte identifies TLS unambiguously, because no valid Kafka request length starts with that byte.
     let stream = match (first, &serving.options.entrance.keeper) {
         (credentials::TLS_FIRST_BYTE, Some(keeper)) => {
             let secured = secure(serving, keeper, stream, &mut shown).await;
@@ -286,7 +286,7 @@ async fn speak_kafka(
     broker::serve(broker, stream, shown).await
 }
 
-/// Speaks TLS on a connection that begins with it.
+/// Performs the TLS handshake, and records the client's certificate in `shown`.
 async fn secure(
     serving: &Serving,
     keeper: &Keeper,
@@ -310,7 +310,8 @@ async fn secure(
 
 type First = Result<std::io::Result<(Protocol, Bytes)>, TimedOut>;
 
-/// What a connection begins with; none where it is not to go on.
+/// Reads a connection's first bytes to detect its protocol. Returns `None` if the node is stopping or the connection
+/// was evicted.
 async fn first_bytes(serving: &Serving, stream: &mut dyn Stream, place: &Place) -> Option<First> {
     let stopping = serving.stopping.said().fuse();
     let limit = serving.options.limits.head_time_max;
@@ -371,7 +372,8 @@ async fn speak_http(serving: &Arc<Serving>, stream: Rewound, shown: Shown, place
 type Routes = TowerToHyperService<axum::Router>;
 type Request = hyper::Request<Incoming>;
 
-/// The routes as one connection reaches them: told who asks, and only once it has a place.
+/// The HTTP service of one connection. It attaches the connection's details to each request, and routes the request
+/// once the connection has a slot.
 struct Asked {
     shown: Shown,
     place: Arc<Place>,
@@ -420,7 +422,7 @@ impl Asked {
                 return Ok(last(refusal.into_response()));
             }
             let response = routes.call(request).await?;
-            // What is kept for operators is not kept for whatever they ask next.
+            // Close the connection, so that later requests cannot reuse a slot that is reserved for operators.
             Ok(if is_operator { last(response) } else { finish(response) })
         })
     }
@@ -438,7 +440,7 @@ fn for_http_10(mut response: Response) -> Response {
     response
 }
 
-/// The last answer on its connection.
+/// Marks a response as the last on its connection, with `Connection: close`.
 pub(crate) fn last(mut response: Response) -> Response {
     response
         .headers_mut()
@@ -446,7 +448,7 @@ pub(crate) fn last(mut response: Response) -> Response {
     response
 }
 
-/// Says in HTTP, which any tool shows, why the connection is closed.
+/// Closes the connection with an explanation. The explanation is an HTTP response, because most tools can display one.
 async fn decline(serving: &Serving, stream: Box<dyn Stream>, what: &str) {
     let answer = http::problem::bare(&format!(
         "this connection is closed because {what}; send HTTP/1.1 or Seachange's client protocol to this port"
@@ -454,16 +456,16 @@ async fn decline(serving: &Serving, stream: Box<dyn Stream>, what: &str) {
     say(serving, stream, &answer).await;
 }
 
-/// Writes the last that is said on a connection.
+/// Writes a final message and closes the connection.
 async fn say(serving: &Serving, mut stream: Box<dyn Stream>, last: &[u8]) {
     let written = async {
         stream.write_all(last).await?;
         stream.shutdown().await?;
-        // Were the connection closed with bytes unread, the system could throw away what was just written.
+        // Drain the input, because closing a socket with unread data may discard the message that was just written.
         let mut rest = [0; 1024];
         while stream.read(&mut rest).await? > 0 {}
         std::io::Result::Ok(())
     };
-    // The peer may be gone already, or never read: there is nothing more to be done for it.
+    // Ignore errors: the peer may have disconnected already, or may never read.
     let _ = timeout(&serving.environment, limits::DISCARD_TIME_MAX, written).await;
 }

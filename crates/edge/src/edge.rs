@@ -15,42 +15,44 @@ use crate::observe::ObserveOptions;
 use crate::places::{Places, Shares};
 use crate::stop::Stop;
 
-/// Says whether the bytes of a module may go into the log: a stable code and a text for people when not.
+/// Validates a module's bytes before they are written to the log. An error contains a stable code and a human-readable
+/// message.
 pub type ModuleCheck = Arc<dyn Fn(&[u8]) -> Result<(), (String, String)> + Send + Sync>;
 
-/// What each program of a manifest does, for people, and why it cannot be compiled, if it cannot.
+/// A human-readable description of each program in a manifest, with the result of compiling it.
 pub type CompiledPrograms = Vec<(String, Result<(), Miscast>)>;
 
-/// Compiles the programs of a manifest as every node will before the switch.
+/// Compiles a manifest's programs in the same way that every node does before the switch.
 pub type ProgramCheck = Arc<dyn Fn(&Catalog, &Contract) -> CompiledPrograms + Send + Sync>;
 
-/// How a node shows itself to the world.
+/// The configuration of a node's client-facing servers.
 #[derive(Clone)]
 pub struct EdgeOptions {
-    /// What may be asked of it at once.
+    /// Connection, concurrency and timeout limits.
     pub limits: Limits,
-    /// Looks at each module that is sent here before any of it goes into the log. It may take seconds of a processor,
-    /// and runs on a thread of its own.
+    /// Validates each uploaded module before any part of it is written to the log. The check can take seconds of CPU
+    /// time, so it runs on its own thread.
     pub module_check: Option<ModuleCheck>,
-    /// Looks at the programs of each version that is planned here, before the plan goes into the log. It runs on a thread of its
-    /// own too.
+    /// Validates the programs of each planned version before the plan is written to the log. This check also runs on
+    /// its own thread.
     pub program_check: Option<ProgramCheck>,
-    /// The versions whose code is linked into this binary, by application.
+    /// The native application versions that are linked into this binary.
     pub linked: Vec<(String, Version)>,
     /// The application that implements collections of documents. Without it, there are no collections.
     pub documents: Option<crate::Documents>,
-    /// For people: the binary's version, told in the first frame of the client protocol.
+    /// The binary's version, which is reported in the client protocol's handshake.
     pub binary: String,
-    /// The meter that a new version runs under when its plan names none.
+    /// The fuel meter for a new version whose plan does not specify one.
     pub meter: MeterNumber,
-    /// What is shown of commands and their ways.
+    /// The options for metrics and command tracing.
     pub observe: ObserveOptions,
-    /// This is no node, but a gateway that passes all on to the cluster which its own takes for its successor. Clients stay here: they may not
-    /// reach the nodes behind it.
+    /// Whether this process is a gateway instead of a node. A gateway forwards all requests to the cluster that it
+    /// treats as its successor. It does not redirect clients, because they may be unable to reach the nodes.
     pub is_gateway: bool,
-    /// Who is let in, and how.
+    /// The TLS and authentication options.
     pub entrance: Entrance,
-    /// Host names under which proxies on this machine show the node, and whose pages may ask it.
+    /// Additional host names under which local proxies expose the node. Web pages from these hosts may send requests to
+    /// it.
     pub allowed_hosts: Vec<String>,
 }
 
@@ -90,22 +92,22 @@ impl std::fmt::Debug for EdgeOptions {
     }
 }
 
-/// Where a node speaks Kafka's protocol.
+/// A node's listener for the Kafka protocol.
 pub struct KafkaPort {
-    /// The socket.
+    /// The listening socket.
     pub listener: Box<dyn Listener>,
-    /// `HOST:PORT` as clients are told.
+    /// The `HOST:PORT` that is advertised to clients.
     pub address: String,
-    /// What they read.
+    /// Read access to topic data.
     pub topics: Arc<dyn Topics>,
 }
 
-/// What the world sees of a node: HTTP and the client protocol, on one port.
+/// A node's client-facing server, which serves HTTP and the binary client protocol on one port.
 #[derive(Debug)]
 pub struct Edge;
 
 impl Edge {
-    /// Begins to accept connections, and goes on until the handle drains it.
+    /// Starts accepting connections, and continues until the returned handle is drained.
     pub fn serve(
         environment: Environment,
         listener: Box<dyn Listener>,
@@ -115,7 +117,7 @@ impl Edge {
         Edge::serve_with(environment, listener, cluster, options, None)
     }
 
-    /// The same, with a port for Kafka's clients. Both ports share the limit of connections.
+    /// Starts the server like [`Edge::serve`], with an optional Kafka port. Both ports share the connection limit.
     pub fn serve_with(
         environment: Environment,
         listener: Box<dyn Listener>,
@@ -166,7 +168,7 @@ impl Edge {
     }
 }
 
-/// Ends what [`Edge::serve`] began. Dropping it ends nothing.
+/// A handle for stopping a server that [`Edge::serve`] started. Dropping the handle does not stop the server.
 pub struct EdgeHandle {
     environment: Environment,
     address: SocketAddr,
@@ -185,37 +187,37 @@ impl std::fmt::Debug for EdgeHandle {
     }
 }
 
-/// How a drain ended.
+/// The result of draining the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Drained {
-    /// Every request that had begun was answered.
+    /// Every in-flight request completed.
     Clean,
-    /// Some connections were cut at the deadline.
+    /// Some connections were closed forcibly at the deadline.
     Cut,
 }
 
 impl EdgeHandle {
-    /// Where it listens.
+    /// Returns the listening address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Serves on, but says that it is not ready, and closes each HTTP connection behind its next answer: load balancers and
-    /// clients turn to others before the node is gone.
+    /// Continues to serve, but fails readiness checks and closes each HTTP connection after its next response. Load
+    /// balancers and clients can then move to other nodes before this one stops.
     pub fn leave(&self) {
         self.leaving.say();
     }
 
-    /// Accepts nothing more, lets the requests that run be answered for at most `limit`, ends streams that are being
-    /// followed, and closes every connection. The socket is closed when this returns.
+    /// Stops accepting connections, waits up to `limit` for in-flight requests, ends followed streams, and closes every
+    /// connection. The listening socket is closed when this returns.
     pub async fn drain(&self, limit: Duration) -> Drained {
         self.stopping.say();
         if timeout(&self.environment, limit, self.places.all_gone()).await.is_ok() {
             return Drained::Clean;
         }
         self.closing.say();
-        // What is left now only has to be polled once to see that it is over.
+        // This wait is short, because each remaining connection ends at its next poll.
         self.places.all_gone().await;
         Drained::Cut
     }
@@ -233,7 +235,7 @@ struct Accept {
 
 impl Accept {
     async fn run(self, listener: Box<dyn Listener>) {
-        // Held while the socket is open.
+        // The listener holds a slot while its socket is open, so that `drain` waits for the socket to close.
         let Some(_own_place) = self.places.open().await else {
             return;
         };

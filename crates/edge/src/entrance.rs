@@ -1,6 +1,7 @@
-//! Who comes in: what a connection and its requests say of whoever asks, and whether that one may do what it asks for.
+//! Authentication and authorization of client connections and requests.
 //!
-//! Whoever is turned away hears no more than that. Why, stands in the node's log and in the list of those who were refused.
+//! A client whose credentials are rejected receives only a generic error. The cause is recorded in the node's log and
+//! in the list of rejected clients.
 
 mod catch_up;
 mod forwarded;
@@ -28,47 +29,46 @@ pub(crate) use refused::Refused;
 pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
 pub(crate) use shares::{Held, Shares};
 
-/// The first word of the header `Authorization` before a token.
+/// The `Authorization` scheme for tokens.
 const BEARER: &str = "bearer";
-/// The same before the secret of a member's data directory.
+/// The `Authorization` scheme for the owner secret in a member's data directory.
 const OWNERS: &str = "seachange-owner";
-/// In front of whoever asks, in the place of a token: a connection is passed on for that one.
+/// The prefix of an encoded principal that a relay sends in place of a token when it forwards a connection.
 const FOR: &str = "for:";
-/// How often the log tells of credentials that are not taken, at most.
+/// The minimum interval between log messages about rejected credentials.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 
-/// How a node lets clients in.
+/// A node's TLS and authentication options.
 #[derive(Debug, Clone, Default)]
 pub struct Entrance {
-    /// Speaks TLS; none: this port does not.
+    /// The TLS configuration, or `None` if this port does not support TLS.
     pub keeper: Option<Arc<Keeper>>,
-    /// Whether nobody comes in without TLS and credentials, whatever the cluster says.
+    /// Whether TLS and credentials are always required, regardless of the cluster's settings.
     pub is_closed: bool,
-    /// SHA-256 of the secret that lies in the node's data directory.
+    /// The SHA-256 hash of the owner secret in the node's data directory.
     pub owner: Option<[u8; 32]>,
-    /// Reads tokens of an identity provider; none: they are not taken.
+    /// The validator for an identity provider's JWTs, or `None` if JWTs are not accepted.
     pub jwts: Option<Arc<Jwts>>,
 }
 
-/// What a connection says of whoever is at its other end.
+/// Transport-level information about a connection's peer.
 #[derive(Debug, Clone)]
 pub(crate) struct Shown {
-    /// Its address.
     pub peer: SocketAddr,
-    /// Whether it speaks TLS.
+    /// Whether the connection uses TLS.
     pub is_secure: bool,
-    /// Its certificate.
+    /// The client certificate, if the peer presented one.
     pub certificate: Option<Arc<Certificate>>,
-    /// Whether that is still good.
+    /// The data needed to check later that the certificate is still trusted.
     pub proof: Option<Arc<Proof>>,
-    /// Its place among those of its principal, once that is known.
+    /// The connection's permit in its principal's connection quota. It is set once the principal is known.
     pub held: Arc<OnceLock<Option<Held>>>,
-    /// Its place among those of its host that have yet to sign in.
+    /// The connection's permit in its host's limit of unauthenticated connections.
     unsigned: Arc<Mutex<Option<HostPermit>>>,
 }
 
 impl Shown {
-    /// Nothing but an address.
+    /// Returns the information for a plaintext connection from `peer`.
     fn of(peer: SocketAddr) -> Shown {
         Shown {
             peer,
@@ -80,12 +80,12 @@ impl Shown {
         }
     }
 
-    /// It is known who is on this connection.
+    /// Releases the connection's permit in the limit of unauthenticated connections.
     pub fn has_signed_in(&self) {
         self.unsigned.lock().take();
     }
 
-    /// Whoever is known on this connection by something else than its certificate.
+    /// Returns a client on this connection whose identity does not depend on the connection's certificate.
     fn guest(&self, caller: Option<Caller>, expires: Option<TimeMs>) -> Guest {
         let from = self.peer.to_string();
         Guest {
@@ -98,24 +98,24 @@ impl Shown {
     }
 }
 
-/// Somebody who has come in.
+/// A client whose identity has been established. The identity may be anonymous.
 #[derive(Debug, Clone)]
 pub(crate) struct Guest {
     pub host: IpAddr,
     pub is_secure: bool,
     pub asker: Asker,
-    /// From when on what it has shown is good no more, by this node's clock.
+    /// The expiry time of the client's credentials, which is compared with this node's clock.
     pub expires: Option<TimeMs>,
-    /// The certificate by which it is known, if it is by one.
+    /// The certificate that authenticated the client, if it did not use a token.
     pub proof: Option<Arc<Proof>>,
 }
 
-/// Looks at everybody.
+/// Authenticates and authorizes each connection and request.
 pub(crate) struct Doorkeeper {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
     entrance: Entrance,
-    /// Where the node listens.
+    /// The node's listening address.
     address: SocketAddr,
     told: Rarely,
     unsigned: HostLimit,
@@ -123,7 +123,7 @@ pub(crate) struct Doorkeeper {
     pub shares: Arc<Shares>,
 }
 
-/// Why credentials are not taken, for the log.
+/// The reason that credentials were rejected. It is logged, but never sent to the client.
 type Cause = String;
 
 impl Doorkeeper {
@@ -146,7 +146,8 @@ impl Doorkeeper {
         }
     }
 
-    /// A connection has come. None: its host has too many that have not signed in, and it is to be closed.
+    /// Registers a new connection. Returns `None` if its host has too many unauthenticated connections, in which case
+    /// the caller must close it.
     pub fn arrive(&self, peer: SocketAddr) -> Option<Shown> {
         let shown = Shown::of(peer);
         if self.requires() {
@@ -163,12 +164,12 @@ impl Doorkeeper {
         self.entrance.keeper.as_ref()
     }
 
-    /// Whether nobody is let in without TLS.
+    /// Returns whether this node requires TLS.
     pub fn takes_tls_only(&self) -> bool {
         self.entrance.is_closed || self.keeper().is_some_and(|keeper| keeper.takes_tls_only())
     }
 
-    /// Notes whoever comes without TLS, and refuses that where it is not taken any more.
+    /// Rejects a plaintext client if TLS is required. Otherwise records it as a recent plaintext client.
     pub fn require_secured(&self, is_secure: bool, from: IpAddr) -> Result<(), Refusal> {
         if is_secure {
             return Ok(());
@@ -183,7 +184,9 @@ impl Doorkeeper {
         Ok(())
     }
 
-    /// Finds out who asks. Credentials that are not good are refused, and not taken for none: whoever shows them means to be known.
+    /// Authenticates a client from its `Authorization` header or certificate. Invalid credentials are rejected instead
+    /// of being treated as anonymous, unless authentication is optional and they are not a cluster token or owner
+    /// secret.
     pub fn know(&self, shown: &Shown, authorization: Option<&str>) -> Result<Guest, Refusal> {
         self.require_secured(shown.is_secure, shown.peer.ip())?;
         let now = TimeMs(self.environment.clock.wall_ms());
@@ -201,7 +204,8 @@ impl Doorkeeper {
                 proof: shown.proof.clone().filter(|_| authorization.is_none()),
                 ..shown.guest(caller, expires)
             }),
-            // Proxies pass on what is for them, and nobody needs to say who it is yet.
+            // Authentication is optional, and a proxy may have forwarded credentials that were meant for the proxy.
+            // Ignore them.
             Err(cause) if !self.requires() && !authorization.is_some_and(is_for_clusters) => {
                 self.refused.credentials(shown.peer, &cause, false, now);
                 match authorization {
@@ -213,7 +217,7 @@ impl Doorkeeper {
         }
     }
 
-    /// Notes why credentials are not taken, and gives the refusal, which does not say it.
+    /// Records why credentials were rejected, and returns an error that does not reveal the cause.
     fn turn_away(&self, shown: &Shown, cause: &str) -> Refusal {
         let peer = shown.peer;
         self.refused
@@ -244,17 +248,17 @@ impl Doorkeeper {
         if scheme.eq_ignore_ascii_case(OWNERS) {
             return self.by_ownership(shown, secret).map(|caller| (Some(caller), None));
         }
-        // What stands there may be a token whose scheme was forgotten.
+        // Do not log the header's value: it may be a token without a scheme.
         Err("the header Authorization is not of the form `Bearer TOKEN`".to_owned())
     }
 
-    /// Whoever can read a member's data directory, on that very machine.
+    /// Authenticates an owner: a local user who can read the member's data directory.
     fn by_ownership(&self, shown: &Shown, secret: &str) -> Result<Caller, Cause> {
         let from = shown.peer.ip().to_canonical();
         if !from.is_loopback() && from != self.address.ip().to_canonical() {
             return Err("the secret of a data directory was shown from another machine".to_owned());
         }
-        // Of hashes it tells nothing how far they are alike.
+        // The comparison need not be constant-time, because comparing hashes reveals nothing about the secret.
         match self.entrance.owner == Some(credentials::hash(secret.as_bytes())) {
             true => Ok(Caller {
                 owner: Some(self.cluster.status().node),
@@ -264,10 +268,11 @@ impl Doorkeeper {
         }
     }
 
-    /// Whether somebody who has come in may do that.
+    /// Checks that a client has a permission.
     ///
     /// # Errors
-    /// It may not; that is noted.
+    /// Returns an error, and records the denial, if the credentials are no longer valid or the permission is missing
+    /// while authentication is required.
     pub fn require(&self, guest: &Guest, wish: &Wish<'_>) -> Result<(), Refusal> {
         let caller = guest.asker.caller.as_ref();
         self.require_fresh(guest)?;
@@ -282,7 +287,8 @@ impl Doorkeeper {
         match access.judge(caller, wish) {
             Verdict::Granted { .. } | Verdict::Owner => Ok(()),
             Verdict::Denied | Verdict::Revoked if access.required => Err(self.refuse(guest, wish, true)),
-            // Whoever asks all the time is noted now and then.
+            // Authentication is optional, so allow the request and record the would-be denial. Anonymous clients are
+            // sampled to limit the overhead.
             Verdict::Denied | Verdict::Revoked => {
                 if caller.is_some()
                     || self
@@ -296,12 +302,12 @@ impl Doorkeeper {
         }
     }
 
-    /// Notes what apply refuses, or would if credentials were required. A route's own check does not know what the body asks for.
-    /// Says whether it will be refused.
+    /// Records a denial that apply will make, or would make if credentials were required. A route's own check cannot do
+    /// this, because the permission depends on the request body. Returns whether apply will deny the request.
     pub fn note_lack(&self, asker: &Asker, wish: &Wish<'_>) -> bool {
         let (catalog, caller) = (self.cluster.catalog(), asker.caller.as_ref());
         let access = &catalog.cluster.access;
-        // Whoever has no right at all was noted on the way in.
+        // A client without any right was already recorded by the route's check.
         let lacks = access.judge(caller, &Wish::to(Right::See)).is_yes() && !access.judge(caller, wish).is_yes();
         if lacks {
             let now = TimeMs(self.environment.clock.wall_ms());
@@ -310,10 +316,11 @@ impl Doorkeeper {
         lacks && access.required
     }
 
-    /// The same for what is to be an entry of its own.
+    /// Records a denial like `note_lack`, for a request that becomes its own log entry.
     ///
     /// # Errors
-    /// It will be refused, and the log has had its share of this one's refusals: they must not fill the disk.
+    /// Returns an error if apply will deny the request and the principal has used up its quota of logged denials. The
+    /// quota keeps denied requests from filling the disk.
     pub fn foresee(&self, asker: &Asker, wish: &Wish<'_>) -> Result<(), Refusal> {
         match self.note_lack(asker, wish) && !self.refused.may_be_logged(asker.name(), self.environment.clock.now()) {
             true => Err(no_right(asker, wish)),
@@ -321,24 +328,24 @@ impl Doorkeeper {
         }
     }
 
-    /// Counts the connection among those of whoever has come on it.
+    /// Counts the connection against its principal's connection quota.
     ///
     /// # Errors
-    /// That one has as many as it may.
+    /// Returns an error if the principal has reached its connection limit.
     pub fn seat(&self, shown: &Shown, guest: &Guest) -> Result<(), Refusal> {
         if shown.held.get().is_none() {
             let held = self.shares.connect(guest, &self.cluster.catalog())?;
-            // Requests of one connection come one after the other.
+            // The cell is still empty, because a connection's requests are processed one at a time.
             let _ = shown.held.set(held);
             shown.has_signed_in();
         }
         Ok(())
     }
 
-    /// Whether somebody has shown the secret of the node's data directory.
+    /// Checks that the client authenticated with the owner secret of this node's data directory.
     ///
     /// # Errors
-    /// It has not.
+    /// Returns `permission_denied` otherwise.
     pub fn require_owner(&self, guest: &Guest) -> Result<(), Refusal> {
         match is_owner(guest.asker.caller.as_ref()) {
             true => Ok(()),
@@ -349,7 +356,7 @@ impl Doorkeeper {
         }
     }
 
-    /// Notes it, and gives the refusal.
+    /// Records a denied permission and returns the error. `counts` is whether the denial is enforced.
     fn refuse(&self, guest: &Guest, wish: &Wish<'_>, counts: bool) -> Refusal {
         let now = TimeMs(self.environment.clock.wall_ms());
         self.refused.right(&guest.asker, wish, counts, now);
@@ -365,7 +372,7 @@ impl Doorkeeper {
         }
     }
 
-    /// A connection is closed before it has asked for anything.
+    /// Records a connection that was rejected before its first request.
     pub fn refused_connection(&self, peer: SocketAddr, reason: &str) {
         self.refused
             .credentials(peer, reason, true, TimeMs(self.environment.clock.wall_ms()));
@@ -374,10 +381,11 @@ impl Doorkeeper {
         }
     }
 
-    /// Whether what somebody has shown is still good.
+    /// Checks that the client's credentials are still valid.
     ///
     /// # Errors
-    /// It has expired.
+    /// Returns an error if they have expired, the certificate is no longer trusted, or the connection lacks TLS that is
+    /// now required.
     pub fn require_fresh(&self, guest: &Guest) -> Result<(), Refusal> {
         self.require_secured(guest.is_secure, guest.host)?;
         let has_expired = guest
@@ -393,16 +401,17 @@ impl Doorkeeper {
         }
     }
 
-    /// Whether somebody may go on with what it was let do.
+    /// Returns whether the client's credentials are still valid and still grant the permission.
     pub fn may_still(&self, guest: &Guest, wish: &Wish<'_>) -> bool {
         let access = &self.cluster.catalog().cluster.access;
         self.require_fresh(guest).is_ok() && access.allows(guest.asker.caller.as_ref(), wish)
     }
 
-    /// Before the answer to a read goes out: the node may have caught up for it, with a log in which the right has gone.
+    /// Rechecks a permission before the result of a read is sent. The node may have caught up for the read, and applied
+    /// an entry that revokes the permission.
     ///
     /// # Errors
-    /// It has.
+    /// Returns an error if the permission was revoked.
     pub fn require_still(&self, guest: &Guest, wish: &Wish<'_>) -> Result<(), Refusal> {
         match self.cluster.catalog().allows(guest.asker.caller.as_ref(), wish) {
             true => Ok(()),
@@ -410,18 +419,18 @@ impl Doorkeeper {
         }
     }
 
-    /// Whether somebody has no need to sign in any more.
+    /// Returns whether the client has authenticated, or can proceed anonymously.
     pub fn lets_in(&self, guest: &Guest) -> bool {
         guest.asker.caller.is_some()
             || (!self.entrance.is_closed && self.cluster.catalog().allows(None, &Wish::to(Right::See)))
     }
 
-    /// Whether nobody may do anything without credentials.
+    /// Returns whether every request requires credentials.
     fn requires(&self) -> bool {
         self.entrance.is_closed || self.cluster.catalog().cluster.access.required
     }
 
-    /// Finds out who greets this node on a connection of the client protocol.
+    /// Authenticates the handshake of a binary protocol connection.
     pub fn greeted(&self, shown: &Shown, token: Option<&str>) -> Result<Guest, Refusal> {
         match token {
             Some(token) => match relayed_caller(token) {
@@ -433,7 +442,7 @@ impl Doorkeeper {
     }
 }
 
-/// Without the certificate of whoever passes something on.
+/// Returns a copy of `shown` without the client certificate, which may belong to a proxy or relay.
 fn bare(shown: &Shown) -> Shown {
     Shown {
         certificate: None,
@@ -442,7 +451,7 @@ fn bare(shown: &Shown) -> Shown {
     }
 }
 
-/// What a certificate says, and until when.
+/// Returns the identity in the client certificate, if any, and its expiry time.
 fn by_certificate(shown: &Shown) -> (Option<Caller>, Option<TimeMs>) {
     let Some(certificate) = &shown.certificate else {
         return (None, None);
@@ -454,19 +463,19 @@ fn by_certificate(shown: &Shown) -> (Option<Caller>, Option<TimeMs>) {
     (Some(caller), Some(TimeMs(certificate.expires_ms)))
 }
 
-/// Whether credentials are such as only a cluster of ours takes.
+/// Returns whether the credentials are specific to Seachange: a cluster token or an owner secret.
 fn is_for_clusters(authorization: &str) -> bool {
     let (scheme, secret) = authorization.trim().split_once(' ').unwrap_or_default();
     scheme.eq_ignore_ascii_case(OWNERS) || TokenText::read(secret.trim()).is_some()
 }
 
-/// The token in a header `Authorization`.
+/// Extracts the bearer token from an `Authorization` header.
 pub(crate) fn bearer(authorization: &str) -> Option<&str> {
     let (scheme, token) = authorization.trim().split_once(' ')?;
     scheme.eq_ignore_ascii_case(BEARER).then_some(token)
 }
 
-/// Whether a token says for whom a connection is passed on.
+/// Returns whether `token` is an encoded principal that a relay sent in place of a token.
 pub(crate) fn is_passed_on(token: &str) -> bool {
     token.starts_with(FOR)
 }
@@ -537,7 +546,8 @@ pub(crate) fn no_right(asker: &Asker, wish: &Wish<'_>) -> Refusal {
     Refusal::new(Code::PermissionDenied, why)
 }
 
-/// One sentence for every cause: it helps nobody to guess.
+/// Returns the error for rejected credentials. The message is the same for every cause, so that it does not help an
+/// attacker.
 fn not_taken() -> Refusal {
     Refusal::new(
         Code::Unauthenticated,
@@ -546,14 +556,14 @@ fn not_taken() -> Refusal {
     )
 }
 
-/// Who asks, as a header that only nodes read.
+/// Encodes a principal in hexadecimal, for a header that only nodes read.
 pub(crate) fn write_asker(asker: &Asker) -> String {
     let bytes = asker.to_bytes();
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
-/// Who asks, in the place of a token.
+/// Encodes a principal for a relay to send in place of a token.
 pub(crate) fn in_place_of_token(asker: &Asker) -> String {
     format!("{FOR}{}", write_asker(asker))
 }
@@ -567,12 +577,12 @@ pub(crate) fn read_asker(text: &str) -> Option<Asker> {
     Asker::from_bytes(&bytes?).ok()
 }
 
-/// Whoever has shown nothing.
+/// Returns the anonymous principal.
 pub(crate) fn nobody(from: String) -> Asker {
     Asker { caller: None, from }
 }
 
-/// What whoever asks is called.
+/// Returns the principal's name, or `ANONYMOUS` if it has no credentials.
 pub(crate) fn name_of(asker: &Asker) -> &str {
     asker.caller.as_ref().map_or(ANONYMOUS, |caller| &caller.name)
 }

@@ -1,4 +1,4 @@
-//! A write on its way from this node to the leader, as the HTTP request that it came as.
+//! Forwarding of a write to the leader, in the form of the original HTTP request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,54 +18,54 @@ use crate::http::sign_in::{self, ASKER_HEADER};
 use crate::observe::{Notes, Parent};
 use crate::successor::{self, PASSED_HEADER};
 
-/// Says that a node passed the request on, so that the next one answers and does not pass it on again: two nodes that
-/// take each other for the leader would send it to and fro.
+/// Marks a request that a node has forwarded. The receiver does not forward it again, which prevents a loop between two
+/// nodes that each consider the other the leader.
 pub(crate) const FORWARDED_HEADER: HeaderName = HeaderName::from_static("seachange-forwarded");
 
-/// Value of the header that asks for a command's stages, when it is a node that asks, to add them to its own.
+/// The trace header's value when a forwarding node requests the stage timings to merge them into its own trace.
 pub(crate) const ASKED_BY_NODE: &str = "node";
 
-/// A write as an HTTP request.
+/// A buffered HTTP write request that can be handled locally or forwarded.
 #[derive(Clone)]
 pub(crate) struct Forward {
     pub method: Method,
-    /// Path and parameters.
+    /// The path and query string.
     pub target: String,
     pub headers: HeaderMap,
     pub body: Bytes,
-    /// Another node passed it on to here.
+    /// Whether another node forwarded the request to this one.
     pub from_peer: bool,
-    /// From how many clusters it has come here that were taken over.
+    /// The number of times that a cluster has relayed the request to its successor.
     pub passed: u32,
-    /// This cluster is meant, also where another one has taken over.
+    /// Whether the request targets this cluster even if another one has taken over.
     pub is_meant_here: bool,
-    /// What is noted of its way.
+    /// The trace timings collected for the request.
     pub notes: Option<Arc<Notes>>,
 }
 
-/// What came of passing a write on.
+/// The result of forwarding a write.
 pub(crate) enum Forwarded {
-    /// The leader's answer, whatever it is.
+    /// The leader's response, which may be an error.
     Answered(Response),
-    /// It did not take it, and nothing was done.
+    /// The receiver did not accept the write, so it had no effect.
     NothingDone(String),
-    /// It may have been applied.
+    /// The write may have been applied.
     Unknown(String),
 }
 
-/// What came of passing a batch of writes on.
+/// The result of forwarding a batch of writes.
 pub(crate) enum BatchForwarded {
-    /// The leader answers it, line by line.
+    /// The leader has started to stream the results, one per line.
     Begun(Lines),
-    /// The leader refused it as a whole, and nothing was done.
+    /// The leader rejected the entire batch, so it had no effect.
     Refused(Refusal),
-    /// It did not take it, and nothing was done.
+    /// The receiver did not accept the batch, so it had no effect.
     NothingDone(String),
-    /// Any of it may have been applied.
+    /// Any part of the batch may have been applied.
     Unknown(String),
 }
 
-/// Headers of a request that mean something to the leader.
+/// The request headers that are forwarded to the leader.
 const HEADERS_PASSED: [HeaderName; 5] = [
     HeaderName::from_static(SESSION_HEADER),
     HeaderName::from_static(SEQUENCE_HEADER),
@@ -74,10 +74,10 @@ const HEADERS_PASSED: [HeaderName; 5] = [
     ASKER_HEADER,
 ];
 
-/// What tracing systems add to a trace's parent; it is passed on as it came (W3C Trace Context, section 3.3).
+/// Vendor-specific trace data, which is forwarded unchanged (W3C Trace Context, section 3.3).
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
-/// Headers of an answer that are not this connection's to repeat.
+/// The response headers that are specific to one connection, and are therefore not relayed to the client.
 const HEADERS_KEPT_BACK: [HeaderName; 4] = [
     header::CONNECTION,
     header::CONTENT_LENGTH,
@@ -93,7 +93,7 @@ impl Forward {
                 headers.insert(name, value.clone());
             }
         }
-        // Without a sound parent a new trace begins, to which the state of the old one does not belong.
+        // Without a valid `traceparent`, a new trace starts, so the old trace's state must be dropped.
         if Parent::of(&parts.headers).is_some() {
             for state in parts.headers.get_all(TRACESTATE) {
                 headers.append(TRACESTATE, state.clone());
@@ -112,18 +112,18 @@ impl Forward {
         }
     }
 
-    /// Who asks.
+    /// Returns the principal that sent the request.
     pub fn asker(&self) -> Asker {
         sign_in::asker_of(&self.headers)
     }
 
-    /// Who asks for a command, where the log has a place for that.
+    /// Returns the authenticated caller, if the cluster's level supports recording callers in the log.
     pub fn caller(&self, catalog: &Catalog) -> Option<Arc<Caller>> {
         let known = catalog.has(Feature::Access).then(|| self.asker())?;
         known.caller.map(Arc::new)
     }
 
-    /// A control entry with whoever asks for it, where the log has a place for that.
+    /// Attributes a control entry to the request's principal, if the cluster's level supports that.
     pub fn asked(&self, body: Body, catalog: &Catalog) -> Body {
         match catalog.has(Feature::Access) {
             true => body.asked_by(self.asker()),
@@ -131,7 +131,8 @@ impl Forward {
         }
     }
 
-    /// The same for a part of a batch: with another body, and the sequence of its first command.
+    /// Returns a copy of the request for part of a batch, with that part's body and the sequence number of its first
+    /// command.
     pub fn part(&self, body: Bytes, sequence: Option<u64>) -> Forward {
         let mut headers = self.headers.clone();
         if let Some(sequence) = sequence {
@@ -149,7 +150,7 @@ impl Forward {
         }
     }
 
-    /// The request as it came, to be passed on as a whole.
+    /// Reconstructs the original request, so that it can be relayed in full.
     pub fn again(&self) -> Result<axum::extract::Request, Refusal> {
         let mut request = axum::extract::Request::builder()
             .method(self.method.clone())
@@ -185,16 +186,16 @@ impl Forward {
     }
 }
 
-/// To whom a write goes.
+/// The destination of a forwarded write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum To {
     /// The leader of this cluster.
     Leader,
-    /// A node of the cluster that has taken over, which finds its leader by itself.
+    /// A node of the cluster that has taken over. That node routes the write to its own leader.
     Successor,
 }
 
-/// Sends a write on, once.
+/// Forwards a write once, without retries.
 pub(crate) async fn forward(
     environment: &Environment,
     limit: Duration,
@@ -215,7 +216,7 @@ pub(crate) async fn forward(
     }
 }
 
-/// Sends a batch of writes on, once.
+/// Forwards a batch of writes once, without retries.
 pub(crate) async fn forward_batch(
     environment: &Environment,
     limit: Duration,
@@ -246,7 +247,7 @@ pub(crate) async fn forward_batch(
     }
 }
 
-/// Whether a code says that the node cannot answer after all, and has done nothing.
+/// Returns whether `code` means that the request had no effect and must be sent to another node.
 pub(crate) fn is_elsewhere(code: Code) -> bool {
     matches!(code, Code::NotLeader | Code::NoLeader | Code::Unavailable)
 }
@@ -255,7 +256,8 @@ fn lost(error: &Error) -> String {
     format!("the leader's answer was lost ({error})")
 }
 
-/// Most answers are the client's. Those that say that the other node cannot answer after all are the router's.
+/// Classifies the leader's response. Routing errors and unknown outcomes go back to the router, and all other responses
+/// go to the client.
 fn judge(response: HttpResponse) -> Forwarded {
     if response.status < 400 {
         return pass_on(response);

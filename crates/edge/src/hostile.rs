@@ -1,4 +1,4 @@
-//! What comes to the port before anybody knows what it is, and the parameters behind a question mark.
+//! Fuzz tests for protocol detection and query string parsing.
 
 use axum::extract::FromRequestParts;
 use axum::http::Request;
@@ -15,7 +15,7 @@ fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// The parameters of a query string, if they can be read; none where it stands in no URI at all.
+/// Parses a query string. Returns `None` if it does not form a valid URI.
 fn read<T>(query: &str) -> Option<Result<T, ()>>
 where
     UrlQuery<T>: FromRequestParts<()>,
@@ -31,7 +31,7 @@ proptest! {
 
     #[test]
     fn the_first_bytes_are_judged(bytes in hostile(texts(&["GET / HTTP/1.1\r\n", "SEACHNG1", "POST /v1/changes"]))) {
-        // As they arrive: the judgement never changes once it is made, and is made after eight bytes.
+        // Feed the bytes incrementally. Detection must finish within eight bytes, and its first result must be correct.
         let judged: Vec<Option<Protocol>> = (0..=bytes.len().min(8)).map(|count| judge(&bytes[..count])).collect();
         let first = judged.iter().position(Option::is_some);
         prop_assert!(bytes.len() < 8 || first.is_some());

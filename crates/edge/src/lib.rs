@@ -1,8 +1,9 @@
-//! What the world sees of a node: the HTTP API, the framed client protocol, and the router, on one port; Kafka's protocol on another.
+//! A node's client-facing servers. The HTTP API and the binary client protocol share one port and a router, and the
+//! Kafka protocol uses another port.
 //!
-//! [`Edge::serve`] takes a listener and a [`machine::Cluster`]. It knows the deterministic half's words and the public
-//! API's types and turns the ones into the others. It never decides what a command means, never touches the log, the
-//! state or a disk, and does not know what stands behind the cluster it speaks to: a node, or a test.
+//! [`Edge::serve`] requires a listener and a [`machine::Cluster`]. This crate translates between the state machine's
+//! types and those of the public API. It never interprets a command, and never accesses the log, the state or a disk.
+//! It does not know whether a real node or a test implements the cluster.
 
 mod access_cutover;
 mod broker;
@@ -30,27 +31,28 @@ pub use http::Documents;
 pub use limits::Limits;
 pub use observe::{Endpoint, EntryTimes, EntryTimesOf, InvalidEndpoint, MorePage, ObserveOptions};
 
-/// The description of the HTTP API that every node serves at `/v1/openapi.json`: OpenAPI 3.1, made from the handlers.
+/// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.
 #[must_use]
 pub fn openapi() -> bytes::Bytes {
     http::openapi_text()
 }
 
-/// A manifest of the public API as the log has it. Whether it holds together is the machine's to say.
+/// Converts a manifest from the public API's type to the log's type. The state machine validates it.
 #[must_use]
 pub fn read_manifest(manifest: client::wire::Manifest) -> machine::Manifest {
     http::read_manifest(manifest)
 }
 
-/// What a manifest of the public API promises beside what stands in the log's; none: nothing.
+/// Extracts the contract from a manifest of the public API: the declarations that the log's manifest type does not
+/// hold. Returns `None` if there are none.
 ///
 /// # Errors
-/// What cannot be read, for people.
+/// Returns a human-readable description of the part that cannot be parsed.
 pub fn read_contract(manifest: &client::wire::Manifest) -> Result<Option<machine::Contract>, String> {
     http::read_contract(manifest)
 }
 
-/// What came of a manifest's programs, as a dry run shows it.
+/// Converts the results of compiling a manifest's programs into dry-run checks.
 #[must_use]
 pub fn show_programs(compiled: CompiledPrograms) -> Vec<client::wire::Check> {
     http::show_programs(compiled)

@@ -1,31 +1,33 @@
-//! Every limit of what the world may ask of a node at once. Limits of what may stand in the log are the machine's.
+//! Limits on client requests and connections. Limits on the contents of the log are in the `machine` crate.
 
 use std::time::Duration;
 
-/// Limits that an operator may set.
+/// Limits that an operator can configure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections open at once, of both protocols; past it new ones wait, apart from health checks and operators.
+    /// The maximum number of open connections, of both protocols. Further connections wait, except for health checks
+    /// and operator requests.
     pub connections_max: u32,
-    /// Framed requests of one connection that may wait for their answers; past it the connection is not read.
+    /// The maximum number of outstanding requests on one binary protocol connection. At the limit, the connection is
+    /// not read.
     pub in_flight_max: usize,
-    /// Bytes of all requests that are held because no leader is known.
+    /// The maximum total size of the requests that are held while no leader is known.
     pub held_bytes_max: usize,
-    /// How long one request is held, and re-routed, until it is answered with an error.
+    /// The maximum time for which a request is held and rerouted before it fails.
     pub hold_max: Duration,
-    /// How long an HTTP client may take to send the head of a request, also the next one on a kept connection.
+    /// The timeout for receiving an HTTP request's head, including the next request on a keep-alive connection.
     pub head_time_max: Duration,
-    /// How long an HTTP client may take to send a body, or the next [`BODY_BYTES_MIN`] of it.
+    /// The timeout for receiving an HTTP body, or its next [`BODY_BYTES_MIN`] bytes.
     pub body_time_max: Duration,
-    /// How long one HTTP write or read may take here.
+    /// The timeout for handling one HTTP read or write on this node.
     pub request_time_max: Duration,
-    /// How long a framed connection may take for the rest of a frame.
+    /// The timeout for receiving the rest of a partly received frame.
     pub frame_time_max: Duration,
-    /// How long a framed connection may be idle.
+    /// The idle timeout of a binary protocol connection.
     pub idle_time_max: Duration,
-    /// How long a client may take no byte of what is sent to it.
+    /// The maximum time for which a client may read none of the data that is sent to it.
     pub stall_time_max: Duration,
-    /// How often a follower of a stream, or a watcher of a change, hears that the connection lives.
+    /// The heartbeat interval for clients that follow a stream or watch a change.
     pub heartbeat: Duration,
 }
 
@@ -47,135 +49,140 @@ impl Default for Limits {
     }
 }
 
-/// Connections that wait for a place: the oldest has to go when one more comes.
+/// The maximum number of connections that wait for a slot. When another arrives, the oldest is rejected.
 pub const WAITING_MAX: u32 = 128;
-/// Places that are kept for health checks and operators.
+/// The number of connection slots that are reserved for health checks and operators.
 pub const OPERATORS_MAX: u32 = 32;
-/// How long a connection that has to go may take to hear why.
+/// The timeout for telling a rejected connection why it is being closed.
 pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// How long after it was told that all places are taken it is told again.
+/// The minimum interval between warnings that all connection slots are in use.
 pub const FULL_AGAIN: Duration = Duration::from_secs(60);
-/// Bytes of a body that must come within its time, or it is taken for one that does not come.
+/// The minimum number of body bytes that must arrive within each body timeout. A slower body is treated as stalled.
 pub const BODY_BYTES_MIN: usize = 64 << 10;
-/// Threads for CPU-heavy parts of requests. Further jobs wait in order of arrival.
+/// The number of threads for CPU-heavy parts of requests. Further jobs wait in order of arrival.
 pub const WORKERS_MAX: usize = 4;
-/// Bytes of an uncompressed batch that a network thread parses itself. A worker parses larger ones.
+/// The largest uncompressed batch that a network thread parses itself. A worker parses larger ones.
 pub const INLINE_BYTES_MAX: usize = 64 << 10;
-/// Worker time that one HTTP or Produce request may spend on decompression.
+/// The worker time that one HTTP or Produce request may spend on decompression.
 pub const DECOMPRESSION_TIME_MAX: Duration = Duration::from_secs(5);
-/// Bytes of the head of an HTTP request.
+/// The maximum size of an HTTP request's head.
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a body other than a command's or a module's: manifests as JSON, reasons of steps.
+/// The maximum size of a body other than a command or a module, such as a JSON manifest or the reason for a step.
 pub const DOCUMENT_BODY_BYTES_MAX: usize = 256 << 10;
-/// Nesting depth of a document. Responses wrap documents in further levels, and many parsers stop at 128.
+/// The maximum nesting depth of a document. Responses wrap documents in further levels, and many parsers stop at 128.
 pub const DOCUMENT_DEPTH_MAX: usize = 100;
-/// Nesting depth of a collection's schema.
+/// The maximum nesting depth of a collection's schema.
 pub const SCHEMA_DEPTH_MAX: usize = 64;
-/// Writes in one bulk request.
+/// The maximum number of writes in one bulk request.
 pub const BULK_WRITES_MAX: usize = 5000;
-/// Bytes of a document's content type.
+/// The maximum length of a document's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// The earliest expiry time of a document: 1973 in milliseconds, but the year 5138 in seconds.
 pub const EXPIRES_AT_MS_MIN: u64 = 100_000_000_000;
-/// Bytes of rows that are sent at once.
+/// The maximum size of the rows that one request sends.
 pub const ROWS_BODY_BYTES_MAX: usize = 3 << 20;
-/// Bytes past a body's limit that are still read and thrown away, so that the client gets to see why.
+/// The number of bytes beyond a body's limit that are still read and discarded, so that the client receives the error
+/// response.
 pub const DISCARD_BYTES_MAX: usize = 64 << 20;
-/// How long a client may take to send the bytes that are thrown away.
+/// The timeout for receiving the discarded bytes.
 pub const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
-/// The shortest time between two looks at whether a framed connection stands still.
+/// The minimum interval between checks for a stalled binary protocol connection.
 pub const TICK_MIN: Duration = Duration::from_millis(1);
-/// How much longer than another write a module may take: it is compiled once for the check and goes into the log in
-/// many pieces.
+/// The multiplier of the request timeout for a module upload. The module is compiled once for validation, and is
+/// written to the log in many chunks.
 pub const MODULE_TIME_FACTOR: u32 = 4;
-/// Rows that a scan gives when the reader names no limit.
+/// The number of rows that a scan returns if the client specifies no limit.
 pub const SCAN_ROWS_DEFAULT: usize = 100;
-/// Bytes of events that are read from a stream at once.
+/// The number of bytes of events in one read from a stream.
 pub const EVENT_PAGE_BYTES: usize = 256 << 10;
-/// Bytes of batches of events that are read and sent at once, about.
+/// The approximate number of bytes of record batches that are read and sent at a time.
 pub const EVENT_BATCHES_BYTES: usize = 512 << 10;
-/// Bytes of answers that wait to be written before a framed connection is read again.
+/// The maximum size of unwritten replies on a binary protocol connection. At the limit, the connection is not read.
 pub const OUTPUT_BYTES_MAX: usize = 4 << 20;
-/// Bytes asked of a framed connection at once.
+/// The size of one read from a binary protocol connection.
 pub const INPUT_BYTES: usize = 64 << 10;
-/// Modules that are taken in at the same time: each holds its bytes in memory and is compiled once for the check.
+/// The maximum number of concurrent module uploads. Each module is held in memory, and is compiled once for validation.
 pub const MODULES_AT_ONCE: usize = 2;
-/// How long a node waits for its own copy of the state to show what the leader has decided.
+/// The maximum time that a node waits for its local state to reflect an entry that the leader has applied.
 pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long a node tries to show applications and changes as the cluster has them now, before it shows what it has itself, or
-/// sends the client elsewhere.
+/// The maximum time that a node spends trying to get an up-to-date catalog, before it uses its local copy or directs
+/// the client to another node.
 pub const CATALOG_TIME_MAX: Duration = Duration::from_millis(500);
-/// Entries between what is committed and what is applied up to which a node calls itself ready.
+/// The maximum number of committed but unapplied entries at which a node reports that it is ready.
 pub const READY_LAG_MAX: u64 = 10_000;
-/// How long a leader and a majority may take to confirm that a node which calls itself ready reaches them. Less than the
-/// second that Kubernetes gives a probe.
+/// The timeout for confirming, in a readiness check, that the node reaches a leader with a quorum. It is shorter than
+/// the one-second timeout of a Kubernetes probe.
 pub const READY_TIME_MAX: Duration = Duration::from_millis(800);
-/// How long a node that led may still take to answer a write that cannot be sent again, once another one leads: one that handed
-/// over answers, and one that hangs does not.
+/// The maximum time to wait for a former leader's response to a non-retryable write once another node leads. A leader
+/// that transferred leadership still responds, and one that hangs does not.
 pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(1);
-/// Bytes of the pieces of a large value.
+/// The chunk size of a blob.
 pub const PIECE_BYTES: usize = 512 << 10;
-/// Values that are taken in at the same time: each is held in memory.
+/// The maximum number of concurrent blob uploads. Each blob is held in memory.
 pub const BLOBS_AT_ONCE: usize = 8;
-/// For how long another cluster is asked what it has.
+/// The timeout for querying another cluster.
 pub const OTHER_CLUSTER_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long a dry run counts rows that would move.
+/// The maximum time that a dry run spends counting the rows that would move.
 pub const MOVED_COUNTED: Duration = Duration::from_secs(3);
-/// The first wait between two attempts to route a request; each next one is twice as long.
+/// The initial delay between attempts to route a request. It doubles after each attempt.
 pub const REROUTE_PAUSE: Duration = Duration::from_millis(20);
-/// The longest wait between two attempts to route a request.
+/// The maximum delay between attempts to route a request.
 pub const REROUTE_PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How long a node tries to reach the cluster that has taken over: less than clients wait for an answer, so that they hear why there is none.
+/// The maximum time that a node spends trying to reach the successor cluster. It is shorter than the clients' timeout,
+/// so that they receive the error.
 pub const SUCCESSOR_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long it may take there until an answer begins: it may hold a request and do it.
+/// The timeout for the start of the successor's response. The successor may hold a request before it executes it.
 pub const SUCCESSOR_ANSWER_MAX: Duration = Duration::from_secs(60);
-/// From how many clusters that were taken over a request may have come.
+/// The maximum number of predecessor clusters through which a request may have been forwarded.
 pub const PASSED_MAX: u32 = 4;
-/// Traces that are kept to be shown: the last ones.
+/// The number of most recent traces that are retained.
 pub const TRACES_RECENT_MAX: usize = 64;
-/// And the slowest ones…
+/// The number of slowest traces that are retained.
 pub const TRACES_SLOWEST_MAX: usize = 32;
-/// …of this long.
+/// The time for which a trace remains among the slowest.
 pub const TRACE_SLOWEST_TIME: Duration = Duration::from_secs(600);
-/// How long after a slow command was logged the next one is.
+/// The minimum interval between log messages about slow commands.
 pub const SLOW_LOG_AGAIN: Duration = Duration::from_secs(1);
-/// Traces that wait to be exported; past it they are dropped, and counted.
+/// The capacity of the trace export queue. Further traces are dropped and counted.
 pub const EXPORT_WAITING_MAX: usize = 1024;
-/// Traces exported in one request.
+/// The maximum number of traces in one export request.
 pub const EXPORT_BATCH_MAX: usize = 128;
-/// How long a trace waits for others to be exported with.
+/// The maximum time that a trace waits for its export batch to fill.
 pub const EXPORT_PAUSE: Duration = Duration::from_secs(1);
-/// How long the collector may take for one request.
+/// The timeout of one request to the collector.
 pub const EXPORT_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long after it was told that the collector does not take traces it is told again.
+/// The minimum interval between warnings about failed exports.
 pub const EXPORT_FAILURE_AGAIN: Duration = Duration::from_secs(60);
-/// The wait after the system refused to accept a connection (mostly: no file descriptor was left).
+/// The delay after accepting a connection fails, usually because no file descriptor is available.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The wait before a stream that said it had grown, and had not, is asked again.
+/// The delay before a stream is read again after a wakeup that produced no new events.
 pub const FOLLOW_PAUSE: Duration = Duration::from_millis(50);
-/// Nested objects and arrays in a command schema or a `config` value of a new manifest. Responses wrap these values, and common
-/// JSON parsers stop at a depth of 128 or less.
+/// The maximum nesting depth of a command schema or a `config` value in a new manifest. Responses wrap these values,
+/// and common JSON parsers stop at a depth of 128 or less.
 pub const MANIFEST_DEPTH_MAX: usize = 64;
-/// Bytes of a batch of commands.
+/// The maximum size of a batch of commands.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
-/// Commands of a batch: as many as one entry takes, and as many replies as a session remembers, so that a batch that is
-/// sent again finds all of its first answers.
+/// The maximum number of commands in a batch. It equals the capacity of one entry and the number of replies that a
+/// session retains, so a retried batch finds all of its original replies.
 pub const BATCH_COMMANDS_MAX: usize = machine::limits::ENTRY_COMMANDS_MAX;
-/// Answers to a batch that are known and not yet written.
+/// The maximum number of a batch's replies that are ready but not yet written.
 pub const BATCH_ANSWERS_WAITING_MAX: usize = 256;
-/// Bytes of answers to a batch that are written at once, about.
+/// The approximate number of bytes of a batch's replies that are written at a time.
 pub const BATCH_CHUNK_BYTES: usize = 64 << 10;
-/// How often a watcher looks at what nothing announces: a leader that is lost, a node that parks.
+/// The interval at which a watch polls for events that have no notification, such as a lost leader or a parked node.
 pub const WATCH_PAUSE: Duration = Duration::from_millis(500);
-/// Kinds of attempts that a node keeps of those who were refused.
+/// The maximum number of distinct denied attempts that a node records.
 pub const REFUSED_KEPT_MAX: usize = 1000;
-/// Requests without the right that a node brings into the log for each principal in an hour, so that the audit has them.
+/// The maximum number of unauthorized requests per principal and hour that a node writes to the log for the audit
+/// stream.
 pub const REFUSALS_LOGGED_MAX: u32 = 60;
-/// Where credentials are required, connections of one host that have not signed in take one in so many of all places at most.
+/// If credentials are required, one host's unauthenticated connections may use at most 1/N of all connection slots.
+/// This is N.
 pub const UNSIGNED_SHARE: u32 = 4;
-/// Principals and hosts whose shares are known at once; past it those who have nothing now are forgotten.
+/// The maximum number of principals and hosts whose quota usage is tracked. Beyond it, those that use no quota are
+/// evicted.
 pub const ACCOUNTS_KEPT_MAX: usize = 10_000;
-/// How long a request waits for its principal's share.
+/// The maximum time that a request waits for its principal's quota.
 pub const SHARE_WAIT_MAX: Duration = Duration::from_secs(10);
-/// The wait before it is looked again whether a principal's requests have been answered.
+/// The poll interval while a request waits for its principal's earlier requests to complete.
 pub const SHARE_PAUSE: Duration = Duration::from_millis(10);

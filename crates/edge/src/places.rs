@@ -1,5 +1,5 @@
-//! Places of connections. When all are taken, those that come wait for one; health checks and operators among them are
-//! answered all the same, or a supervisor would restart a node that only has many clients.
+//! Connection slots. When all slots are in use, new connections wait for one. Health checks and operator requests are
+//! still served, because a supervisor would otherwise restart a node that is merely busy.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -10,33 +10,34 @@ use futures::FutureExt;
 use crate::limits::{OPERATORS_MAX, WAITING_MAX};
 use crate::stop::Stop;
 
-/// All places of a node.
+/// All connection slots of a node.
 pub(crate) struct Places {
-    /// One for each connection that is open, whatever it waits for, and one for the accept loop.
+    /// One permit for each open connection, including waiting ones, and one for the accept loop.
     open: Arc<Semaphore>,
     open_max: u32,
-    /// Those that any connection may have.
+    /// The slots that any connection may use.
     common: Arc<Semaphore>,
-    /// Those that are kept for health checks and operators.
+    /// The slots that are reserved for health checks and operators.
     operators: Arc<Semaphore>,
     waiting_max: u32,
-    /// Connections without a place of their own, the oldest first: each hears that it has to go.
+    /// The eviction signals of the connections that are waiting for a slot, oldest first.
     waiting: Mutex<VecDeque<Stop>>,
 }
 
-/// How many connections may be open, by what they are.
+/// The connection limits, by category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shares {
-    /// With a place that any connection may have.
+    /// The number of slots that any connection may use.
     pub common: u32,
-    /// With one of those that are kept for health checks and operators.
+    /// The number of slots that are reserved for health checks and operators.
     pub operators: u32,
-    /// Without a place of their own.
+    /// The number of connections that may wait for a slot.
     pub waiting: u32,
 }
 
 impl Shares {
-    /// What a process gives that may have so many files open (0: nobody knows).
+    /// Computes the limits for a process that may open `files_max` files. A `files_max` of 0 means that the limit is
+    /// unknown.
     pub fn of(connections_max: u32, files_max: u64) -> Shares {
         let open = match files_max {
             0 => u32::MAX,
@@ -51,7 +52,7 @@ impl Shares {
     }
 }
 
-/// What one connection has of them.
+/// One connection's slot, or its position in the queue for one.
 pub(crate) struct Place {
     places: Arc<Places>,
     _open: OwnedSemaphorePermit,
@@ -77,17 +78,19 @@ impl Places {
         }
     }
 
-    /// Room for one more connection, for as long as it is open; none once the node is gone.
+    /// Waits until one more connection may be opened, and returns a permit to hold while it is open. Returns `None` if
+    /// the semaphore is closed.
     pub async fn open(&self) -> Option<OwnedSemaphorePermit> {
         self.open.clone().acquire_owned().await.ok()
     }
 
-    /// Ends when no connection is open any more.
+    /// Waits until all connections are closed.
     pub async fn all_gone(&self) {
         let _ = self.open.acquire_many(self.open_max).await;
     }
 
-    /// The place of a connection that was accepted. Where too many wait, the oldest of them has to go.
+    /// Gives an accepted connection a slot, or queues it. If the queue is full, the oldest waiting connection is
+    /// evicted.
     pub fn enter(self: &Arc<Self>, open: OwnedSemaphorePermit) -> Place {
         let place = Place {
             places: self.clone(),
@@ -122,12 +125,12 @@ impl Places {
 }
 
 impl Place {
-    /// Whether the connection need not wait.
+    /// Returns whether the connection holds a slot.
     pub fn is_own(&self) -> bool {
         self.own.get().is_some()
     }
 
-    /// Takes one of the places that are kept for operators, if one is free.
+    /// Acquires one of the slots that are reserved for operators, if one is free.
     pub fn take_operators(&self) -> bool {
         match self.places.operators.clone().try_acquire_owned() {
             Ok(permit) => self.keep(permit),
@@ -135,7 +138,7 @@ impl Place {
         }
     }
 
-    /// Waits for a place that any connection may have; false when it has to go instead.
+    /// Waits for a common slot. Returns false if the connection is evicted first.
     pub async fn wait(&self) -> bool {
         let free = self.places.common.clone().acquire_owned().fuse();
         let leave = self.leave.said().fuse();
@@ -146,7 +149,8 @@ impl Place {
         }
     }
 
-    /// Ends when the connection has to make room for those that came after it; never for one that has its place.
+    /// Completes when the connection is evicted from the queue by newer ones. Never completes for a connection that
+    /// holds a slot.
     pub async fn has_to_go(&self) {
         if !self.is_own() {
             self.leave.said().await;

@@ -1,7 +1,8 @@
-//! Where a write goes: it stays here while this node leads, goes to the leader, or is held until there is one.
+//! Routes writes. A write is handled locally if this node is the leader. Otherwise it is forwarded to the leader, or
+//! held until there is one.
 //!
-//! A write is sent again by itself only when nothing was done, or when it carries what makes a repeat harmless. Once it
-//! may have been applied, no later refusal makes that undone: the answer is then `outcome_unknown` at best.
+//! A write is retried automatically only if it was not executed, or if it is idempotent. Once an attempt may have been
+//! applied, a later rejection cannot rule that out, so the error is `outcome_unknown`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -20,10 +21,11 @@ use crate::limits::{self, Limits};
 use crate::observe::{Notes, Observer};
 use crate::successor;
 
-/// So many entries a node may lag behind and still tell what the leader has decided: it shows that soon.
+/// The maximum apply lag, in entries, at which a node still reports the leader's decision itself. Its own state then
+/// reflects the decision soon.
 const DECIDED_LAG_MAX: u64 = 1_000;
 
-/// Decides for each write where it goes.
+/// Routes each write to the node that can execute it.
 pub(crate) struct Router {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
@@ -32,15 +34,15 @@ pub(crate) struct Router {
     pub observer: Arc<Observer>,
 }
 
-/// A write on its way.
+/// A write that is being routed.
 pub(crate) struct Work {
-    /// Bytes that it takes while it is held.
+    /// The number of bytes that the write counts against the limit while it is held.
     pub bytes: usize,
-    /// To do it twice is the same as to do it once.
+    /// Whether the write is idempotent, and therefore safe to retry.
     pub repeatable: bool,
-    /// How long one attempt may take.
+    /// The timeout of one attempt.
     pub time_max: Duration,
-    /// The same write as an HTTP request, for the leader.
+    /// The write as an HTTP request, for forwarding to the leader.
     pub request: Forward,
 }
 
@@ -52,32 +54,33 @@ impl Work {
     }
 }
 
-/// Where a write was answered.
+/// The result of a routed write.
 pub(crate) enum Routed<T> {
-    /// By this node.
+    /// This node produced the result.
     Here(T),
-    /// By the leader, to be passed on as it is.
+    /// The leader produced a response, which is relayed unchanged.
     Elsewhere(Response),
 }
 
-/// What has become of one write so far.
+/// The retry state of one write.
 pub(crate) struct Course {
     deadline: Moment,
     pause: Duration,
     holds: u32,
-    /// Why it may have been applied, if it may.
+    /// The reason why an earlier attempt may have been applied, if any.
     pub doubt: Option<String>,
-    /// Its share of what this node holds, once it had to be held.
+    /// The write's reservation in the byte limit for held requests. It is acquired when the write is first held.
     place: Option<OwnedSemaphorePermit>,
 }
 
 impl Course {
-    /// How often it was held.
+    /// Returns the number of times that the write was held.
     pub fn holds(&self) -> u32 {
         self.holds
     }
 
-    /// Refuses in the end; a doubt outlives every definite answer that came after it.
+    /// Returns the final error. If an earlier attempt may have been applied, any later definite rejection becomes
+    /// `outcome_unknown`.
     pub fn refuse(&self, refusal: Refusal) -> Refusal {
         match &self.doubt {
             Some(why) if refusal.code() != Code::OutcomeUnknown => {
@@ -100,10 +103,10 @@ impl Router {
         }
     }
 
-    /// Brings a write to the leader, wherever that is: `attempt` tries it at this node.
+    /// Routes a write to the leader. `attempt` tries to execute it through this node.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if the write is rejected, times out or has an unknown outcome, or if no leader is found in time.
     pub async fn route<T, F>(&self, work: &Work, attempt: impl Fn() -> F) -> Result<Routed<T>, Refusal>
     where
         F: Future<Output = Result<T, SubmitError>>,
@@ -146,14 +149,14 @@ impl Router {
         }
     }
 
-    /// Tries a command at this node, and where another one leads, there.
+    /// Submits a command locally, and forwards it over the peer connection if another node is the leader.
     pub async fn submit(&self, work: &Work, request: &Request) -> Result<Reply, SubmitError> {
         let here = self.cluster.submit(request.clone()).await;
         let there = |leader| -> Pending<'_, _> { Box::pin(self.submit_to(work, leader, request)) };
         self.or_there(work, here, there).await
     }
 
-    /// The leader also tells of its part where somebody wants to see the stages.
+    /// Submits a command to the leader. If the request is traced, the leader also reports its stage times.
     async fn submit_to(&self, work: &Work, leader: NodeId, request: &Request) -> Result<Reply, SubmitError> {
         let Some(notes) = work.request.notes.as_ref().filter(|notes| notes.is_recorded()) else {
             return self.cluster.submit_to(leader, request).await;
@@ -163,7 +166,8 @@ impl Router {
         Ok(timed.reply)
     }
 
-    /// The same for a control entry, of which this node tells more than the leader's answer: what it shows itself.
+    /// Like [`Router::submit`], but for a control entry. The response is built from this node's own state, so a node
+    /// that is parked or lagging does not use the peer connection.
     pub async fn propose(&self, work: &Work, body: &Body) -> Result<Decision, SubmitError> {
         let here = self.cluster.propose(body.clone()).await;
         let status = self.cluster.status();
@@ -174,8 +178,8 @@ impl Router {
         self.or_there(work, here, there).await
     }
 
-    /// Whether a request can go to the leader over the connection that there is. It goes as the HTTP request that it came as where
-    /// the cluster's level has nothing else.
+    /// Returns whether a request can be forwarded over the existing peer connection. If the cluster's level does not
+    /// support that, the original HTTP request is forwarded instead.
     pub fn passes(&self, request: &Forward) -> bool {
         !request.from_peer && self.cluster.catalog().has(Feature::PassedCommands)
     }
@@ -195,7 +199,7 @@ impl Router {
         let answer = answer.unwrap_or_else(|| Err(SubmitError::OutcomeUnknown(replaced(leader))));
         let measures = &self.observer.measures;
         match &answer {
-            // It goes on in the other way, and is counted there.
+            // The write is forwarded over HTTP next, and is counted there.
             Err(SubmitError::NotLeader { .. }) => return answer,
             Err(SubmitError::OutcomeUnknown(_)) => measures.forwarded_unknown.increment(),
             Ok(_) | Err(_) => measures.forwarded.increment(),
@@ -204,7 +208,7 @@ impl Router {
         answer
     }
 
-    /// Passes a write on; none when it is to be tried again.
+    /// Forwards a write to the leader over HTTP. Returns `None` if it should be retried.
     async fn forward(
         &self,
         work: &Work,
@@ -220,7 +224,7 @@ impl Router {
         self.judge(work, address, forwarded, course)
     }
 
-    /// The cluster that serves in the place of this one, where that answers such a request.
+    /// Returns the fence that names the successor cluster, if there is one and it handles this request.
     pub fn successor(&self, request: &Forward) -> Option<Fence> {
         let catalog = self.cluster.catalog();
         let fence = catalog.cluster.service.successor()?;
@@ -228,20 +232,21 @@ impl Router {
         (!is_own && successor::answers(&request.target, false)).then(|| fence.clone())
     }
 
-    /// Passes a write on to the cluster that has taken over while it was held here; none when it is to be tried again.
+    /// Forwards a write to a successor cluster that took over while the write was held. Returns `None` if it should be
+    /// retried.
     async fn pass_over(&self, work: &Work, fence: &Fence, course: &mut Course) -> Result<Option<Response>, Refusal> {
         let address = successor::address(fence, course.holds);
         let to = (To::Successor, address);
         let forwarded = forward::forward(&self.environment, work.time_max, to, &work.request).await;
         let mut response = self.judge(work, address, forwarded, course)?;
         if let Some(response) = &mut response {
-            // It counts entries of another log.
+            // The index refers to the other cluster's log.
             response.headers_mut().remove(INDEX_HEADER);
         }
         Ok(response)
     }
 
-    /// What came of passing a write on; none when it is to be tried again.
+    /// Interprets the result of forwarding a write. Returns `None` if it should be retried.
     fn judge(
         &self,
         work: &Work,
@@ -256,7 +261,7 @@ impl Router {
             Forwarded::Unknown(_) => measures.forwarded_unknown.increment(),
         }
         match forwarded {
-            // What the leader says of this attempt says nothing of an earlier one that may have been applied.
+            // The leader's rejection of this attempt does not rule out that an earlier attempt was applied.
             Forwarded::Answered(response) if course.doubt.is_some() && takes_nothing(&response) => {
                 let why = course.doubt.take().unwrap_or_default();
                 Err(codes::of_submit(&SubmitError::OutcomeUnknown(why)))
@@ -274,15 +279,15 @@ impl Router {
         }
     }
 
-    /// Waits for the leader's answer for as long as it is worth it; none: another node leads by now. A leader that hangs keeps its
-    /// connections, so nothing else tells that no answer comes.
+    /// Waits for the leader's response. Returns `None` if another node becomes the leader first. A hung leader keeps
+    /// its connections open, so the new leader is the only sign that no response will arrive.
     pub async fn while_leading<T>(
         &self,
         leader: impl Into<Option<NodeId>>,
         repeatable: bool,
         answer: impl Future<Output = T>,
     ) -> Option<T> {
-        // Another cluster finds its leaders by itself.
+        // This node does not track the leader of another cluster.
         let Some(leader) = leader.into() else {
             return Some(answer.await);
         };
@@ -299,7 +304,7 @@ impl Router {
         }
     }
 
-    /// The course of a write that arrives now.
+    /// Returns the initial retry state for a write that arrives now.
     pub fn begin(&self) -> Course {
         Course {
             deadline: self.environment.clock.now() + self.hold_max,
@@ -310,10 +315,11 @@ impl Router {
         }
     }
 
-    /// Waits until it is worth another try: for a leader, or for another one than `avoid`, which did not take it.
+    /// Waits until a retry may succeed, which is when a leader other than `avoid` is known. `avoid` is the node that
+    /// did not accept the last attempt.
     ///
     /// # Errors
-    /// This node holds too much already, or the write for too long.
+    /// Fails if the limit on held bytes is reached, or if the write's deadline has passed.
     pub async fn hold(&self, course: &mut Course, bytes: usize, avoid: Option<NodeId>) -> Result<(), Refusal> {
         if course.place.is_none() {
             course.place = Some(self.place(bytes).map_err(|refusal| course.refuse(refusal))?);
@@ -326,19 +332,19 @@ impl Router {
         if left.is_zero() {
             return Err(course.refuse(self.no_leader()));
         }
-        // The leader that did not take it may still be the leader, and only have been restarted or just elected.
+        // The node that did not accept the write may still be the leader, and have just restarted or been elected.
         let patience = match avoid {
             Some(_) => left.min(course.pause),
             None => left,
         };
         let known = async {
             self.cluster.leader_known(avoid).await;
-            // Nobody takes it while another cluster is taking over, or this one.
+            // No node accepts the write during a takeover in either direction.
             self.cluster.decided().await;
         };
         let _ = timeout(&self.environment, patience, known).await;
-        // The first try after that comes at once; nodes that contradict each other do not make the later ones a busy
-        // loop.
+        // The first retry is immediate. Later ones back off, so that nodes that disagree about the leader do not cause
+        // a busy loop.
         if course.holds > 0 {
             self.environment
                 .sleep(course.pause - (clock.now() - begun).min(course.pause))
@@ -349,11 +355,11 @@ impl Router {
         Ok(())
     }
 
-    /// Finds the leader's address for a client that goes there by itself, waiting for at most `limit` until there is a
-    /// leader; none is found when there is still none.
+    /// Returns the leader's HTTP address, for redirecting a client. Waits at most `limit` for a leader, and returns
+    /// `None` if there is still none.
     ///
     /// # Errors
-    /// Too much is held already.
+    /// Fails if the limit on held bytes is reached.
     pub async fn leader_http(
         &self,
         leader: Option<NodeId>,
@@ -369,19 +375,19 @@ impl Router {
         Ok(self.cluster.status().leader.and_then(|leader| self.address(leader)))
     }
 
-    /// The address at which a node serves the world, once that is known here.
+    /// Returns a node's HTTP address, if it is in this node's catalog.
     pub fn address(&self, node: NodeId) -> Option<String> {
         let catalog = self.cluster.catalog();
         Some(catalog.cluster.nodes.get(&node)?.http_address.clone())
     }
 
-    /// The refusal of a write by a node that does not lead and is not to pass it on.
+    /// Returns the error for a write that this node may not forward although it is not the leader.
     pub fn not_leader(&self, leader: Option<NodeId>) -> Refusal {
         let address = leader.and_then(|leader| self.address(leader));
         codes::of_submit(&SubmitError::NotLeader { leader }).with_leader(address)
     }
 
-    /// The refusal of a write for which no leader was found.
+    /// Returns the error for a write for which no leader was found.
     pub fn no_leader(&self) -> Refusal {
         if self.cluster.catalog().cluster.service.is_undecided() {
             return Refusal::new(
@@ -407,7 +413,7 @@ impl Router {
     }
 }
 
-/// Why nothing is known of a write that was sent to that node.
+/// Returns the reason why the outcome is unknown for a write that was sent to a leader that has since been replaced.
 pub(crate) fn replaced(leader: NodeId) -> String {
     format!("node {leader}, which led the cluster, does not answer, and another node leads by now")
 }
@@ -419,7 +425,7 @@ pub(crate) fn too_slow(limit: Duration) -> Refusal {
     )))
 }
 
-/// Whether an answer says that the request was not even taken in.
+/// Returns whether the response's status means that the request was rejected before it was processed.
 fn takes_nothing(response: &Response) -> bool {
     use axum::http::StatusCode;
     [

@@ -1,4 +1,4 @@
-//! The first bytes of a connection say which protocol it speaks: both have the same port.
+//! Detects a connection's protocol from its first bytes, because HTTP and the binary protocol share a port.
 
 use std::io;
 
@@ -8,25 +8,25 @@ use credentials::TLS_FIRST_BYTE;
 use environment::Stream;
 use tokio::io::AsyncReadExt;
 
-/// What the first bytes are.
+/// The protocol that the first bytes indicate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// The framed client protocol; its magic has been read.
+    /// The binary client protocol. Its magic number has been read.
     Frames,
-    /// HTTP, or something so like it that the HTTP parser may say what is wrong.
+    /// HTTP, or something similar enough for the HTTP parser to report the error.
     Http,
-    /// TLS, which one of the others is spoken in.
+    /// TLS, which wraps one of the other protocols.
     Secure,
-    /// Neither, with what it looks like.
+    /// An unrecognized protocol, with a description for the error message.
     Unknown(&'static str),
-    /// The connection ended before it said anything.
+    /// The connection closed before it sent any data.
     Nothing,
 }
 
-/// Reads until the protocol is clear, and gives back what has been read of it.
+/// Reads until the protocol is known, and returns it with the bytes that were consumed.
 ///
 /// # Errors
-/// What the connection says.
+/// Returns any error from reading the connection.
 pub(crate) async fn sniff(stream: &mut dyn Stream) -> io::Result<(Protocol, Bytes)> {
     let mut read = BytesMut::with_capacity(MAGIC.len());
     loop {
@@ -47,7 +47,8 @@ pub(crate) async fn sniff(stream: &mut dyn Stream) -> io::Result<(Protocol, Byte
     }
 }
 
-/// Decides as soon as the bytes allow it: garbage shorter than eight bytes is not waited for.
+/// Returns the protocol as soon as the bytes determine it, so that invalid input is rejected without waiting for eight
+/// bytes.
 pub(crate) fn judge(read: &[u8]) -> Option<Protocol> {
     let magic_so_far = MAGIC.starts_with(read);
     if read.len() == MAGIC.len() && magic_so_far {

@@ -1,4 +1,4 @@
-//! A word that is said once and heard by all.
+//! A one-shot broadcast signal.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use environment::channel::Notify;
 use futures::future::{Either, select};
 
-/// Says, or waits to hear, that it is time to stop. Cloning shares it.
+/// A stop signal that can be triggered once and awaited by many tasks. Clones share the signal.
 #[derive(Clone, Default)]
 pub(crate) struct Stop(Arc<Shared>);
 
@@ -18,23 +18,23 @@ struct Shared {
 }
 
 impl Stop {
-    /// Says it, to those who wait and those who will ask.
+    /// Triggers the signal for all current and future waiters.
     pub fn say(&self) {
         self.0.said.store(true, Ordering::SeqCst);
         self.0.heard.notify_waiters();
     }
 
-    /// Whether it has been said.
+    /// Returns whether the signal has been triggered.
     pub fn is_said(&self) -> bool {
         self.0.said.load(Ordering::SeqCst)
     }
 
-    /// Whether both are the same word.
+    /// Returns whether both handles refer to the same signal.
     pub fn is(&self, other: &Stop) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// What `work` comes to; none if it is said first.
+    /// Runs `work` to completion, or returns `None` if the signal is triggered first.
     pub async fn unless_said<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         match select(pin!(self.said()), pin!(work)).await {
             Either::Left(_) => None,
@@ -42,9 +42,9 @@ impl Stop {
         }
     }
 
-    /// Ends when it has been said.
+    /// Waits until the signal is triggered.
     pub async fn said(&self) {
-        // The waiter is in the list before the flag is read, so a word between the two is not missed.
+        // Register the waiter before reading the flag, so that a trigger between the two steps is not missed.
         let heard = self.0.heard.notified();
         futures::pin_mut!(heard);
         heard.as_mut().enable();

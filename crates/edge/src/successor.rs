@@ -1,4 +1,4 @@
-//! What comes to a cluster from which another one has taken over goes on to that one, as it came.
+//! Forwards requests unchanged to the successor, which is the cluster that has taken over from this one.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::codes::Refusal;
 use crate::limits::{PASSED_MAX, REROUTE_PAUSE_MAX, SUCCESSOR_ANSWER_MAX, SUCCESSOR_TIME_MAX};
 
-/// Says from how many clusters a request has come that were taken over. Two that take each other for the one that serves would send it to and
-/// fro.
+/// The header that counts the clusters that have forwarded a request. It stops a loop between two clusters that each
+/// consider the other the successor.
 pub(crate) const PASSED_HEADER: HeaderName = HeaderName::from_static("seachange-passed");
 
-/// Headers that belong to a connection and not to a request (RFC 9110, section 7.6.1), and what browsers say of the page that asked: that was
-/// looked at here.
+/// The headers that are not forwarded: hop-by-hop headers (RFC 9110, section 7.6.1), and browser origin headers, which
+/// this node has already checked.
 const HEADERS_KEPT_BACK: [HeaderName; 5] = [
     header::CONNECTION,
     header::TRANSFER_ENCODING,
@@ -34,7 +34,7 @@ const HEADERS_KEPT_BACK: [HeaderName; 5] = [
     HeaderName::from_static("sec-fetch-mode"),
 ];
 
-/// What a cluster answers itself for as long as it runs: how it is, and who belongs to it.
+/// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
 const OWN: [&str; 16] = [
     "copies",
     "docs",
@@ -54,31 +54,31 @@ const OWN: [&str; 16] = [
     "watch",
 ];
 
-/// Whether the cluster that has taken over answers that path. Behind a gateway it answers all but how the gateway is.
+/// Returns whether requests for this path are forwarded to the successor. A gateway forwards everything under `/v1`.
 pub(crate) fn answers(target: &str, is_gateway: bool) -> bool {
     let path = target.split('?').next().unwrap_or_default();
     let mut parts = path.split('/').skip(1);
     parts.next() == Some("v1") && parts.next().is_some_and(|part| is_gateway || !OWN.contains(&part))
 }
 
-/// Whether another cluster may take over from this one while a read runs, or has: few have one beside them.
+/// Returns whether another cluster has taken over, or may do so during a read. This is false for most clusters.
 pub(crate) fn may_come(service: &Service) -> bool {
     service.fences > 0 || !service.heirs.is_empty()
 }
 
-/// How many clusters a request was passed on by.
+/// Returns the number of clusters that have forwarded a request.
 pub(crate) fn passed(headers: &HeaderMap) -> u32 {
     let value = headers.get(PASSED_HEADER).and_then(|value| value.to_str().ok());
     value.and_then(|value| value.parse().ok()).unwrap_or(0)
 }
 
-/// One of its nodes, another one with each try.
+/// Returns the address of one of the successor's nodes, rotating with `tries`.
 pub(crate) fn address(fence: &Fence, tries: u32) -> &str {
     let place = tries as usize % fence.addresses.len().max(1);
     fence.addresses.get(place).map_or("", String::as_str)
 }
 
-/// Any of its nodes: one of them may accept connections and answer nothing.
+/// Returns the address of a random node of the successor, because one node may accept connections but never respond.
 pub(crate) fn any_address(environment: &Environment, fence: &Fence) -> String {
     address(fence, any_place(environment)).to_owned()
 }
@@ -87,14 +87,14 @@ fn any_place(environment: &Environment) -> u32 {
     u32::try_from(environment.chance.next_u64() >> 33).unwrap_or_default()
 }
 
-/// Connects to a node that answers.
+/// Connects to the first reachable node of the successor.
 async fn connect(
     environment: &Environment,
     fence: &Fence,
     is_gateway: bool,
 ) -> Result<(String, Box<dyn Stream>), Refusal> {
     let deadline = environment.clock.now() + SUCCESSOR_TIME_MAX;
-    // A gateway has the leader first, to which clients can go through it alone.
+    // A gateway lists the leader first, and its clients have no other way to reach the leader.
     let mut tries = if is_gateway { 0 } else { any_place(environment) };
     loop {
         let address = address(fence, tries);
@@ -125,7 +125,7 @@ async fn connect(
     }
 }
 
-/// Passes an HTTP request on, and its answer back, both as they come.
+/// Proxies an HTTP request to the successor, streaming both the request and the response.
 pub(crate) async fn pass(
     environment: &Environment,
     (cluster, is_gateway): (&Arc<dyn Cluster>, bool),
@@ -147,7 +147,7 @@ pub(crate) async fn pass(
     };
     let (mut sender, connection) = http1::handshake::<_, Body>(TokioIo::new(stream)).await.map_err(lost)?;
     environment.spawn("successor", async move {
-        // Whoever waits for the answer hears of the error.
+        // A connection error is reported to the task that awaits the response.
         let _ = connection.await;
     });
     let (mut parts, body) = request.into_parts();
@@ -174,7 +174,7 @@ pub(crate) async fn pass(
     Ok(Response::from_parts(parts, Body::new(body)))
 }
 
-/// Joins a connection of the client protocol with one to the other cluster, which is greeted as this node was.
+/// Proxies a binary protocol connection to the successor, starting with the `Hello` that the client sent to this node.
 pub(crate) async fn join(
     environment: &Environment,
     (fence, is_gateway): (&Fence, bool),

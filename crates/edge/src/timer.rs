@@ -1,4 +1,4 @@
-//! hyper's timer on the environment's clock, so that its timeouts are simulated like all others.
+//! Implements hyper's timer with the environment's clock, so that hyper's timeouts are simulated too.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use environment::{BoxFuture, Environment, Moment};
 use hyper::rt::{Sleep, Timer};
 
-/// Gives hyper the environment's time.
+/// A hyper timer that uses the environment's clock.
 #[derive(Clone)]
 pub(crate) struct EnvironmentTimer {
     environment: Environment,
     started: Moment,
-    // hyper counts in the system's instants, which nobody can make but the system: this one stands for `started`, and
-    // only differences to it are ever used.
+    // hyper uses `Instant`, which only the system clock can create. This instant corresponds to `started`, and only
+    // differences from it are used.
     origin: Instant,
 }
 
@@ -46,7 +46,7 @@ impl Timer for EnvironmentTimer {
     }
 }
 
-// The mutex is never locked: it makes the future `Sync`, as hyper asks, and is entered through `get_mut`.
+// The mutex is never locked. It only makes the future `Sync`, as hyper requires, and is accessed through `get_mut`.
 struct Sleeping(Mutex<BoxFuture<'static, ()>>);
 
 impl Future for Sleeping {

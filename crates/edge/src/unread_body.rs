@@ -40,7 +40,7 @@ pub(crate) struct TrackedBody {
     body: Incoming,
     /// `None` after the body has ended or failed.
     unread: Option<UnreadBody>,
-    /// Polling would send `100 Continue`.
+    /// Whether polling would send `100 Continue`.
     awaits_continue: bool,
 }
 

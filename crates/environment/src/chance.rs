@@ -1,5 +1,5 @@
-/// Randomness. Never reaches the deterministic half: what an application may draw is seeded from the log.
+/// A source of randomness. The state machine never uses it: random numbers for applications are seeded from the log.
 pub trait Chance: Send + Sync {
-    /// Sixty-four random bits, unguessable in the real environment.
+    /// Returns 64 random bits. They are unpredictable in the production environment.
     fn next_u64(&self) -> u64;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{BoxFuture, Environment};
 
-/// A point of monotonic time: the time passed since an arbitrary start, the same for the life of one process.
+/// A monotonic instant: the time elapsed since an arbitrary origin, which is fixed for the life of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Moment(pub Duration);
 
@@ -23,24 +23,24 @@ impl Sub for Moment {
     }
 }
 
-/// Time as one node sees it.
+/// A node's source of time.
 pub trait Clock: Send + Sync {
-    /// Monotonic time.
+    /// Returns the current monotonic time.
     fn now(&self) -> Moment;
-    /// Milliseconds since the Unix epoch; may jump either way.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch. It can jump forward or backward.
     fn wall_ms(&self) -> u64;
-    /// Ends at `deadline` or soon after.
+    /// Returns a future that completes at `deadline` or soon after.
     fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()>;
 }
 
-/// The limit passed before the future was ready.
+/// The error returned when a [`timeout`] expires before its future completes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimedOut;
 
 /// Runs `future` for at most `limit`.
 ///
 /// # Errors
-/// [`TimedOut`] when the limit passed first; the future is then dropped.
+/// Returns [`TimedOut`] and drops the future if the limit expires first.
 pub async fn timeout<F: Future>(environment: &Environment, limit: Duration, future: F) -> Result<F::Output, TimedOut> {
     let sleep = environment.clock.sleep_until(environment.clock.now() + limit);
     futures::pin_mut!(future);
@@ -51,7 +51,7 @@ pub async fn timeout<F: Future>(environment: &Environment, limit: Duration, futu
 }
 
 impl Environment {
-    /// Ends after `duration`.
+    /// Waits for `duration`.
     pub async fn sleep(&self, duration: Duration) {
         self.clock.sleep_until(self.clock.now() + duration).await;
     }

@@ -1,4 +1,4 @@
-//! The environment of the code that runs now, for a library that takes its world as a type and not as a value.
+//! A thread-local current environment, for libraries that take their runtime as a type parameter instead of a value.
 
 use std::cell::RefCell;
 use std::sync::OnceLock;
@@ -9,9 +9,9 @@ thread_local! {
     static ENTERED: RefCell<Option<Environment>> = const { RefCell::new(None) };
 }
 
-/// Runs `work` with `environment` as the one that [`with_current`] gives on this thread.
+/// Runs `work` with `environment` as this thread's current environment (see [`with_current`]).
 ///
-/// A simulator, in which many worlds share a process, enters a task's world before each step of it.
+/// The simulator runs many environments in one process, and enters a task's environment before each poll.
 pub fn enter<R>(environment: &Environment, work: impl FnOnce() -> R) -> R {
     let before = ENTERED.replace(Some(environment.clone()));
     let _leave = Leave(before);
@@ -26,11 +26,11 @@ impl Drop for Leave {
     }
 }
 
-/// Gives `look` the environment of the code that runs now: the one that was entered, and otherwise the real one, of which
-/// a process has only one.
+/// Calls `look` with the current environment: the one set by [`enter`], or otherwise the process-wide production
+/// environment.
 pub fn with_current<R>(look: impl FnOnce(&Environment) -> R) -> R {
     static REAL: OnceLock<Environment> = OnceLock::new();
-    // Cloned, so that what is looked up may enter another one.
+    // Clone the environment to release the borrow, so that the callback can enter another environment.
     match ENTERED.with_borrow(Clone::clone) {
         Some(entered) => look(&entered),
         None => look(REAL.get_or_init(real::anywhere)),

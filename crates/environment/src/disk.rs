@@ -1,20 +1,22 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// One thing in a directory.
+/// A directory entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// Where it lies.
+    /// Path of the entry, including the directory.
     pub path: PathBuf,
-    /// Whether it is a directory.
+    /// Whether the entry is a directory.
     pub is_dir: bool,
 }
 
-/// An open file. All calls block; positions are bytes from its start.
+/// An open file. All methods block. Offsets are in bytes from the start of the file.
 pub trait File: Send + Sync {
-    /// Fills `buffer` from `offset` and gives how many bytes there were (fewer only at the end of the file).
+    /// Reads into `buffer` from `offset`, and returns the number of bytes read. The read is short only at the end of
+    /// the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// So many bytes from `offset` on (fewer only at the end of the file). Where a file can, it spares filling the memory first.
+    /// Reads `bytes` bytes from `offset` into a new vector. The read is short only at the end of the file.
+    /// Implementations can override this to avoid zeroing the buffer.
     fn read_vec_at(&self, bytes: usize, offset: u64) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0; bytes];
         let read = self.read_at(&mut buffer, offset)?;
@@ -23,63 +25,65 @@ pub trait File: Send + Sync {
     }
     /// Writes all of `bytes` at `offset`.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Returns when the file's bytes, and its length if it grew, would survive a loss of power.
+    /// Blocks until the file's contents, and any increase in its length, are durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// Cuts or grows (with zeros).
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
-    /// Length in bytes.
+    /// Returns the length of the file in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Says that nobody is likely to read it soon, so that the memory in which the system keeps a copy of it may serve for
-    /// something else. A hint: what was not synced stays, and reading goes on as before.
+    /// Advises the OS that the file is unlikely to be read soon, so that it can drop the file from the page cache. This
+    /// is only a hint: unsynced data is retained, and the file remains readable.
     fn forget_copy(&self) {}
-    /// Whether it holds no byte.
+    /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// Held while a directory belongs to one process; dropping it lets go.
+/// A guard that gives one process exclusive use of a directory. Dropping it releases the lock.
 pub trait FileLock: Send + Sync {}
 
-/// Files and directories, which are made for the process's own user alone. All calls block.
+/// Access to the file system. New files and directories are accessible only to the user that runs the process. All
+/// methods block.
 pub trait Disk: Send + Sync {
-    /// Opens an existing file to read and write.
+    /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>>;
-    /// Creates a file that must not exist, to read and write. Durable after [`Disk::sync_dir`] of its directory.
+    /// Creates a file for reading and writing, and fails if it exists. The creation is durable after [`Disk::sync_dir`]
+    /// on its directory.
     fn create_new(&self, path: &Path) -> io::Result<Box<dyn File>>;
-    /// Creates the directory and those above it.
+    /// Creates a directory and any missing parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Replaces `to` by `from`, at once.
+    /// Atomically renames `from` to `to`, replacing any existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory and all in it.
+    /// Removes a directory and all of its contents.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// What lies in a directory, sorted by path.
+    /// Returns the entries of a directory, sorted by path.
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>>;
-    /// Whether anything lies at `path`.
+    /// Returns whether `path` exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Returns when creations, renames and removals in the directory would survive a loss of power.
+    /// Blocks until creations, renames and removals in the directory are durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Bytes that can still be written to the file system that holds `path`.
+    /// Returns the available space, in bytes, on the file system that contains `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
-    /// Whether no other user of the machine may read the file or directory at `path`.
+    /// Returns whether `path` is inaccessible to other users.
     fn is_private(&self, _path: &Path) -> io::Result<bool> {
         Ok(true)
     }
-    /// Takes from other users what rights they have to `path`, and to all in it. Links are not followed.
+    /// Recursively removes other users' permissions from `path`. Does not follow symbolic links.
     fn make_private(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
-    /// Takes the lock file at `path`, created if need be; `WouldBlock` when another process holds it.
+    /// Locks the file at `path`, creating it if necessary. Fails with `WouldBlock` if another process holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>>;
 }
 
 impl dyn Disk {
-    /// The whole of a small file, refused past `bytes_max`.
+    /// Reads an entire file of at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// What the disk says; `InvalidData` when the file is larger than `bytes_max`.
+    /// Returns any I/O error, or `InvalidData` if the file is larger than `bytes_max`.
     pub fn read_whole(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         let file = self.open(path)?;
         let bytes = usize::try_from(file.len()?).unwrap_or(usize::MAX);
@@ -98,10 +102,10 @@ impl dyn Disk {
         Ok(buffer)
     }
 
-    /// Writes a small file whole and durably: either the old or the new bytes are there after a crash.
+    /// Writes a small file atomically and durably. After a crash, the file has either its old or its new contents.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns any I/O error.
     pub fn write_whole(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let fresh = path.with_extension("new");
         if self.exists(&fresh)? {

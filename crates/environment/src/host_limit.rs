@@ -2,14 +2,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bounds how many of something each host has at once, so that one cannot take all there is. Clones share the count.
+/// A per-host concurrency limit, which prevents one host from exhausting a resource. Clones share the counts.
 #[derive(Debug, Clone)]
 pub struct HostLimit {
     most: usize,
     taken: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
 }
 
-/// Counts for its host until it is dropped.
+/// A permit that counts against its host's limit until it is dropped.
 #[derive(Debug)]
 pub struct HostPermit {
     limit: HostLimit,
@@ -17,14 +17,14 @@ pub struct HostPermit {
 }
 
 impl HostLimit {
-    /// So many for each host.
+    /// Creates a limit with the given number of permits per host.
     #[must_use]
     pub fn new(most: usize) -> HostLimit {
         let taken = Arc::default();
         HostLimit { most, taken }
     }
 
-    /// One more; none where the host has as many as it may.
+    /// Acquires a permit for `host`, or returns `None` if the host is at its limit.
     #[must_use]
     pub fn take(&self, host: IpAddr) -> Option<HostPermit> {
         let (host, mut taken) = (host.to_canonical(), self.taken());

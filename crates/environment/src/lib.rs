@@ -1,8 +1,10 @@
-//! The seam between Seachange and the world: clock, tasks, chance, network and disk as traits.
+//! Traits that abstract the clock, tasks, randomness, network and disk.
 //!
-//! Everything that a node does outside its own memory goes through an [`Environment`]. The real one
-//! ([`real`]) stands on tokio and the operating system; a simulator brings its own and runs the very same node.
-//! This crate never knows what a node is: it depends on nothing of ours.
+//! A node performs all external effects through an [`Environment`]. The production environment ([`real`]) uses tokio
+//! and the operating system. The simulator provides its own environment and runs the same node code. This crate does
+//! not depend on any other Seachange crate.
+
+#![warn(missing_docs)]
 
 mod chance;
 mod clock;
@@ -28,27 +30,28 @@ pub use pace::Pace;
 pub use system::{System, Usage, connections_allowed};
 pub use tasks::{BoxFuture, Tasks};
 
-/// Channels between tasks. They are tokio's, which need no runtime of their own and wake in order.
+/// Channels and synchronization primitives for tasks. These are tokio's types, which do not require a runtime and wake
+/// waiters in order.
 pub mod channel {
     pub use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 }
 
-/// Everything a node may reach outside its own memory. Cloning shares it.
+/// A node's access to time, tasks, randomness and I/O. Clones share the same resources.
 #[derive(Clone)]
 pub struct Environment {
-    /// Time.
+    /// The monotonic and wall clocks.
     pub clock: Arc<dyn Clock>,
-    /// The time of what waits for other machines as a whole: it goes slower the farther away they are.
+    /// A scaled clock for timeouts that depend on other nodes. It runs more slowly when network latency is higher.
     pub pace: Arc<Pace>,
-    /// Concurrency.
+    /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
-    /// Randomness.
+    /// The source of randomness.
     pub chance: Arc<dyn Chance>,
-    /// Sockets.
+    /// The network.
     pub network: Arc<dyn Network>,
-    /// Files.
+    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// What the process uses, for showing.
+    /// Resource usage of the process, for monitoring.
     pub system: Arc<dyn System>,
 }
 

@@ -6,59 +6,62 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::BoxFuture;
 
-/// A connection: bytes in order, both ways.
+/// A connection: an ordered, bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
 /// A socket that accepts connections. Dropping it closes the socket.
 pub trait Listener: Send + Sync {
-    /// The address it really has (a port asked for as 0 is known here).
+    /// Returns the bound address, including the actual port if port 0 was requested.
     fn local_addr(&self) -> SocketAddr;
-    /// The next connection and its peer's address.
+    /// Accepts the next connection and returns it with the peer's address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>>;
 }
 
-/// A connection that was taken, with the names that the other side has proven to have.
+/// An accepted connection, with the peer's verified names if it has authenticated.
 pub type Welcomed = (Box<dyn Stream>, Option<Vec<String>>);
 
-/// How connections are secured, as it counts for all nodes of a cluster.
+/// Cluster-wide TLS settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Security {
-    /// Only connections that are.
+    /// Whether TLS is required for all connections.
     pub only_secured: bool,
-    /// Certificates of authorities that are trusted beside those that a node knows itself, in DER.
+    /// DER-encoded CA certificates to trust in addition to those configured on the node.
     pub trusted: Vec<Vec<u8>>,
-    /// SHA-256 of the certificates of those that are not, whatever it knows.
+    /// SHA-256 fingerprints of CA certificates to reject, even if they are configured on the node.
     pub distrusted: Vec<[u8; 32]>,
 }
 
-/// Sockets.
+/// Access to the network.
 pub trait Network: Send + Sync {
-    /// Listens at `address`, `HOST:PORT`; port 0 picks a free one.
+    /// Listens on `address`, given as `HOST:PORT`. Port 0 selects a free port.
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
-    /// Connects to `address`, `HOST:PORT`. Waits as long as the system does: callers set their own limit.
+    /// Connects to `address`, given as `HOST:PORT`. Only the operating system's timeout applies, so callers should set
+    /// their own.
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
-    /// Takes a connection that came in from another node as this side wants it, and gives the names that the other side has proven to
-    /// have; none: it has shown nothing, and need not.
+    /// Performs the server side of the handshake on a connection from another node. Returns the connection and the
+    /// peer's verified names, or `None` for the names if the peer did not authenticate and was not required to.
     ///
     /// # Errors
-    /// It did not show what it must.
+    /// Fails if the peer does not present the required credentials.
     fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
         Box::pin(async { Ok((stream, None)) })
     }
-    /// Changes whenever this side has another certificate, or trusts other authorities: connections that are kept for long are then made anew.
+    /// Returns a number that changes whenever the local certificate or the trusted CAs change. Long-lived connections
+    /// are reestablished when it changes.
     fn certificate_number(&self) -> u64 {
         0
     }
-    /// Secures connections in that way from now on.
+    /// Applies `security` to future connections.
     fn secure(&self, _security: &Security) {}
-    /// Why this side, or somebody who has come to it lately, could not do with connections that are secured in that way; none: all could.
+    /// Returns the reason why this node, or a peer or client that recently connected to it, could not operate under
+    /// `security`. Returns `None` if all of them could.
     fn stands_against(&self, security: &Security) -> Option<String> {
         let secures = security.only_secured || !security.distrusted.is_empty();
         secures.then(|| "it has no certificate: give it one (--ca and --certificate) and start it again".to_owned())
     }
-    /// The token that whoever makes requests here shows with them, if any.
+    /// Returns the token, if any, that clients on this network send with their requests.
     fn token(&self) -> Option<Arc<str>> {
         None
     }

@@ -1,24 +1,25 @@
-//! A time that goes slower than the clock's, for a library whose waits are fixed when it starts.
+//! A clock that can be slowed down, for a library whose timeouts are fixed at startup.
 
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::Moment;
 
-/// A time that goes as the clock does, or slower: each wait that is measured by it lasts longer by the same factor.
+/// A scaled clock that runs at or below the speed of the real clock. Slowing it lengthens every timeout that is
+/// measured with it by the same factor.
 ///
-/// The times of a consensus library are right for machines that are close to each other. Where they are far apart, all of
-/// them have to be longer, in the same proportion, and how far that is shows only once the library runs.
+/// The consensus library's timeouts suit nodes with low latency between them. With higher latency, all timeouts must
+/// grow in proportion, and the latency is known only after the library has started.
 #[derive(Debug, Default)]
 pub struct Pace(RwLock<Course>);
 
-/// How it has gone since it was last changed.
+/// The rate of the scaled clock, and both clocks' readings at the last rate change.
 #[derive(Debug, Clone, Copy)]
 struct Course {
-    /// How long what takes 100 by this time takes by the clock.
+    /// Real duration as a percentage of scaled duration.
     percent: u32,
     since: Moment,
-    /// What this time was then.
+    /// The scaled time at `since`.
     shown: Moment,
 }
 
@@ -43,7 +44,7 @@ impl Course {
     fn stretch(self, time: Duration) -> Duration {
         match self.percent {
             100 => time,
-            // What the division leaves out would end a wait a moment too early.
+            // Round up, because truncation would end a wait slightly too early.
             slower => (time.saturating_mul(slower) / 100).saturating_add(Duration::from_nanos(1)),
         }
     }
@@ -54,7 +55,8 @@ impl Pace {
         *self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on, what takes 100 by this time takes `percent` by the clock, and never less than 100.
+    /// Sets the slowdown from `now` on: a scaled duration takes `percent` percent as long in real time. Values below
+    /// 100 are treated as 100.
     pub fn set(&self, percent: u32, now: Moment) {
         let mut course = self.0.write().unwrap_or_else(PoisonError::into_inner);
         *course = Course {
@@ -64,23 +66,23 @@ impl Pace {
         };
     }
 
-    /// How long what takes 100 by this time takes by the clock.
+    /// Returns the current slowdown, as a percentage. 100 means real time.
     pub fn percent(&self) -> u32 {
         self.course().percent
     }
 
-    /// What this time is when the clock shows `now`.
+    /// Converts the real time `now` to scaled time.
     pub fn at(&self, now: Moment) -> Moment {
         self.course().at(now)
     }
 
-    /// What the clock will show when this time is `shown`, unless the pace changes before.
+    /// Converts a scaled time to real time, assuming that the rate does not change.
     pub fn when(&self, shown: Moment) -> Moment {
         let course = self.course();
         course.since + course.stretch(shown - course.shown)
     }
 
-    /// How long a wait of `time` lasts by the clock.
+    /// Converts a scaled duration to a real duration.
     pub fn stretch(&self, time: Duration) -> Duration {
         self.course().stretch(time)
     }

@@ -2,40 +2,41 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// What the process has used and uses.
+/// Resource usage of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Usage {
-    /// Memory that it holds, bytes.
+    /// Resident memory, in bytes.
     pub resident_bytes: u64,
-    /// Processor time since it began, in all its threads.
+    /// CPU time of all threads since the process started.
     pub cpu: Duration,
-    /// Files and sockets that it has open.
+    /// Number of open file descriptors.
     pub files_open: u64,
-    /// Files and sockets that it may have open.
+    /// Limit on open file descriptors.
     pub files_max: u64,
-    /// Threads.
+    /// Number of threads.
     pub threads: u64,
 }
 
-/// How many connections may be open at once where a process may have so many files open. The other half is for the log, the
-/// state, streams and snapshots: a node that cannot open those cannot go on.
+/// Returns the connection limit for a given open file limit. Half of the descriptors are reserved for the log, state,
+/// streams and snapshots, because a node cannot run without those files.
 #[must_use]
 pub fn connections_allowed(files_max: u64) -> u64 {
     files_max / 2
 }
 
-/// The process and the machine under it, as the operating system sees them. Only for showing: nothing may be decided by
-/// it that is in the log.
+/// Operating system statistics about the process and its host. They are for monitoring only, and must not influence the
+/// contents of the log.
 pub trait System: Send + Sync {
-    /// What the process uses.
+    /// Returns the resource usage of the process.
     ///
     /// # Errors
-    /// The system does not say.
+    /// Fails if the OS does not provide the information.
     fn usage(&self) -> io::Result<Usage>;
 
-    /// Bytes of the file system that holds `path`, free or not. How many are free is [`Disk::free_bytes`](crate::Disk::free_bytes).
+    /// Returns the total size, in bytes, of the file system that contains `path`. See
+    /// [`Disk::free_bytes`](crate::Disk::free_bytes) for the free space.
     ///
     /// # Errors
-    /// The system does not say.
+    /// Fails if the OS does not provide the information.
     fn disk_bytes(&self, path: &Path) -> io::Result<u64>;
 }

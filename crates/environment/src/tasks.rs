@@ -1,25 +1,26 @@
 use std::future::Future;
 use std::pin::Pin;
 
-/// A future on the heap that may move between threads.
+/// A boxed future that can be sent between threads.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Concurrency. A task runs to its end unless the process (or, in simulation, the node) ends first; whoever wants to
-/// stop one gives it a channel that says so.
+/// A task spawner. A task runs to completion unless the process (or the simulated node) exits first. To stop a task,
+/// signal it through a channel.
 pub trait Tasks: Send + Sync {
-    /// Runs a future that never blocks its thread.
+    /// Spawns a future that must not block its thread.
     fn spawn(&self, name: &'static str, future: BoxFuture<'static, ()>);
-    /// Runs a future that may block (disk, a compiler, an application): it gets a thread of its own.
+    /// Spawns a future on a dedicated thread. The future may block, for example on disk I/O, compilation or an
+    /// application call.
     fn spawn_worker(&self, name: &'static str, future: BoxFuture<'static, ()>);
 }
 
 impl crate::Environment {
-    /// [`Tasks::spawn`] without the box.
+    /// Boxes `future` and calls [`Tasks::spawn`].
     pub fn spawn(&self, name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(name, Box::pin(future));
     }
 
-    /// [`Tasks::spawn_worker`] without the box.
+    /// Boxes `future` and calls [`Tasks::spawn_worker`].
     pub fn spawn_worker(&self, name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_worker(name, Box::pin(future));
     }

@@ -1,9 +1,10 @@
-//! What a command costs: one get, one put and one event, in an entry of 1, 64 and 256 commands, linked in and as a module.
+//! Measures the cost of a command that does one get, one put and one emit. It uses entries of 1, 64 and 256 commands,
+//! both natively and as a module.
 //!
-//! `cargo run --release -p seachange-host --example call_cost` prints nanoseconds for each command. The tables are a map in
-//! memory, so that the cost is the host's alone; the module is written by hand and does no JSON, and neither does its
-//! linked twin.
-#![allow(clippy::disallowed_methods)] // It measures time; nothing here is replicated.
+//! `cargo run --release -p seachange-host --example call_cost` prints nanoseconds per command. The tables are an
+//! in-memory map, so only the host's cost is measured. The module is written directly in WAT, and neither it nor the
+//! native equivalent uses JSON.
+#![allow(clippy::disallowed_methods)] // This benchmark measures time, and nothing in it is replicated.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use host::{Host, NativeApplication, Registry};
 use machine::{Applications, Call, CallOutcome, Code, Context, Digest, Index, Manifest, Misuse, Pair, TimeMs, Version};
 
-/// Reads the row under the payload, writes 16 bytes there, and emits them.
+/// A module that uses the payload as a key: it reads that row, writes 16 bytes to it, and emits them.
 const MODULE: &str = r#"(module
     (import "app_1" "get" (func $get (param i32 i32 i32 i32 i32 i32) (result i64)))
     (import "app_1" "put" (func $put (param i32 i32 i32 i32 i32 i32)))
@@ -118,7 +119,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Nanoseconds for each command, in entries of so many; the best of five runs.
+/// Returns the nanoseconds per command for entries of `commands` commands, as the best of five runs.
 fn measure(host: &mut Host, manifest: &Manifest, code: &Code, commands: u64) -> f64 {
     let mut tables = Tables::default();
     let entries = 100_000 / commands.max(5);

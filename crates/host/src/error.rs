@@ -4,70 +4,65 @@ use crate::wasm::meter;
 
 pub use meter::Error as ModuleError;
 
-/// Why a version cannot be made ready to run.
+/// The reason that an application version cannot be prepared to run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PrepareError {
-    /// The module's bytes are not those that were announced.
+    /// The module's bytes do not match the expected digest.
     #[error(
         "the module's bytes have digest {found} and the change names {expected}: they were damaged or mixed up on the way; \
          send the module again"
     )]
     DigestMismatch {
-        /// The digest that the code names.
+        /// The digest recorded in the version's `Code`.
         expected: Digest,
-        /// The digest of the bytes.
+        /// The digest of the actual bytes.
         found: Digest,
     },
-    /// The module's bytes were not given.
+    /// The module's bytes were not provided.
     #[error("the bytes of module {module} are not on this node: send the module, then try again")]
     ModuleMissing {
-        /// The digest that the code names.
+        /// The digest recorded in the version's `Code`.
         module: Digest,
     },
-    /// The module may not run here: what every node finds in the same way.
+    /// The module failed validation. Every node reaches the same result.
     #[error(transparent)]
     Module(#[from] ModuleError),
-    /// The module is to be given a meter that this binary does not have.
+    /// The module requires a version of the fuel meter that this binary does not have.
     #[error(
         "the change asks for meter {asked} and this binary has meter {}: run a binary on this node that has it",
         meter::METER
     )]
     UnknownMeter {
-        /// The meter's number.
+        /// The required meter version.
         asked: MeterNumber,
     },
-    /// The module speaks another version of the interface.
+    /// The module uses an unsupported ABI version.
     #[error("the module's abi_version gives {found} and this binary knows {known}: build it with the matching sdk")]
     AbiVersion {
-        /// What it gives.
+        /// The module's ABI version.
         found: i32,
-        /// What this binary knows.
+        /// The ABI version that this binary supports.
         known: i32,
     },
-    /// The module failed when it was tried.
+    /// The module failed its self-test.
     #[error("the module was tried and failed: {0}; correct it and send it as a new module")]
     SelfTest(String),
-    /// The engine does not compile the module.
+    /// The engine failed to compile the module.
     #[error("the module could not be compiled: {0}; build it with another compiler or setting, or report it")]
     Compile(String),
-    /// The version's code is to be linked in, and is not.
+    /// The version is declared as native, but is not linked into this binary.
     #[error(
         "version {version} of {application} is not linked into this node's binary: run a binary that has it, or install \
          the version as a module"
     )]
-    NativeNotLinked {
-        /// The application's name.
-        application: String,
-        /// The version.
-        version: Version,
-    },
+    NativeNotLinked { application: String, version: Version },
     /// This machine cannot run modules at all.
     #[error("this machine cannot run modules: {0}")]
     Engine(String),
 }
 
 impl PrepareError {
-    /// A stable name of the reason.
+    /// Returns a stable error code.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -83,8 +78,8 @@ impl PrepareError {
         }
     }
 
-    /// Whether it is this node that lacks something, so that trying again later, or with another binary, may help. If
-    /// not, the module itself is at fault, on every node.
+    /// Returns whether the error is specific to this node, so that a later retry or a different binary may help.
+    /// Otherwise, the module itself is invalid and fails on every node.
     #[must_use]
     pub fn is_local(&self) -> bool {
         match self {

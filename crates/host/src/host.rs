@@ -8,18 +8,18 @@ use crate::told::{Teller, Told};
 use crate::wasm::{Function, Instance, Module, with_guest_stack};
 use crate::{NativeApplication, Registry};
 
-/// Makes calls into applications, for one thread. It holds the instances that live for the current entry or read; those
-/// are gone after [`end_entry`](Applications::end_entry) and, each by itself, after a trap.
+/// Executes application calls on one thread. It holds the instances for the current entry or read. All instances are
+/// dropped by [`end_entry`](Applications::end_entry), and a single instance is dropped when it traps.
 pub struct Host {
     registry: Registry,
-    /// By application; in the entry in which a version takes over there are two codes of the same application.
+    /// The loaded code, by application name. In the entry at which a version switches, one application has two items.
     live: BTreeMap<String, Vec<Live>>,
     fuel_spent: u64,
     fuel_spent_in_all: u64,
     teller: Teller,
 }
 
-/// Code that was called in the current entry.
+/// Code that has been called in the current entry.
 struct Live {
     code: Code,
     runs: Runs,
@@ -30,11 +30,11 @@ enum Runs {
     Wasm(Box<Instances>),
 }
 
-/// The instances of one module. Queries and conversions have instances of their own: what they leave behind in their
-/// memory must not reach the instance of the commands, since not every node runs the same queries and conversions.
+/// The instances of one module. Queries and conversions use separate instances, because not every node runs the same
+/// ones, so their effects on guest memory must not be visible to commands.
 struct Instances {
     module: Arc<Module>,
-    // Boxed, since each call takes its instance out and puts it back.
+    // Boxed, because each call moves its instance out and back in.
     apply: Option<Box<Instance>>,
     query: Option<Box<Instance>>,
     migrate: Option<Box<Instance>>,
@@ -51,13 +51,14 @@ impl Host {
         }
     }
 
-    /// Fuel that the last call spent, the same on every node: all of it if it trapped, none for native code.
+    /// Returns the fuel that the last call consumed, which is the same on every node. A call that trapped consumes the
+    /// whole budget, and native code consumes none.
     #[must_use]
     pub fn fuel_spent(&self) -> u64 {
         self.fuel_spent
     }
 
-    /// Fuel that all calls spent so far, for showing.
+    /// Returns the total fuel that all calls have consumed, for metrics.
     #[must_use]
     pub fn fuel_spent_in_all(&self) -> u64 {
         self.fuel_spent_in_all
@@ -148,7 +149,7 @@ impl Instances {
         }
     }
 
-    /// Makes a call in the instance for its kind, and gives what is to be told of it and the fuel that it spent too.
+    /// Runs the call in the instance for its kind. Returns the outcome, the diagnostics and the fuel consumed.
     fn call(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, Told, u64), CallError> {
         let kept = match Function::of(call) {
             Function::Apply => &mut self.apply,
@@ -164,7 +165,7 @@ impl Instances {
         let told = instance.told(&outcome, &self.module);
         match outcome {
             CallOutcome::Done(_) | CallOutcome::Refused(_) => *kept = Some(instance),
-            // What a trap left in its memory is anybody's guess: the next call begins anew.
+            // A trap can leave guest memory inconsistent, so the next call gets a new instance.
             CallOutcome::Trapped(_) => {}
         }
         Ok((outcome, told, fuel_spent))

@@ -1,5 +1,5 @@
-//! Modules that somebody tampered with, brought as far as they go: refused, or metered, compiled and tried, and never a
-//! panic, nor more memory than their bytes account for.
+//! Fuzz tests with corrupted modules. Each module must be either rejected or instrumented, compiled and self-tested,
+//! without a panic and with memory use proportional to its size.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::allocations::peak_bytes;
 use crate::mutations::{cases, hostile, mutated};
 use crate::wasm::{Module, instrument};
 
-/// The modules of the example applications, as they are kept.
+/// Returns the checked-in modules of the example applications.
 fn kept() -> Vec<Vec<u8>> {
     static KEPT: std::sync::OnceLock<Vec<Vec<u8>>> = std::sync::OnceLock::new();
     let read = || {
@@ -26,21 +26,22 @@ fn kept() -> Vec<Vec<u8>> {
     KEPT.get_or_init(read).clone()
 }
 
-/// A small one, of which a single byte matters more.
+/// Returns the smallest module, in which a single byte has the most effect.
 fn small() -> Vec<u8> {
     kept().into_iter().min_by_key(Vec::len).expect("there are some")
 }
 
-/// What the meter may hold for each byte of a module: it reads it into lists, and writes some bytes for each of its own.
+/// Returns the memory limit for instrumenting a module of `bytes` bytes. The meter parses the module into lists, and
+/// writes several output bytes per input byte.
 fn may_hold(bytes: usize) -> usize {
     (256 << 10) + 200 * bytes
 }
 
-/// Found by `a_tampered_small_module_is_answered`: the validator makes room for all imports that are announced.
+/// A regression test for a fuzzing failure: the validator preallocates space for the declared number of imports.
 #[test]
 fn a_section_that_announces_more_than_its_bytes_can_hold_is_refused_before_room_is_made() {
     let mut bytes = b"\0asm\x01\0\0\0".to_vec();
-    // An import section of three bytes, which says that it has 999,999 imports.
+    // An import section of three bytes that declares 999,999 imports.
     bytes.extend_from_slice(&[2, 3, 0xbf, 0x84, 0x3d]);
     let (answer, peak) = peak_bytes(|| instrument(&bytes));
     assert!(peak < 64 << 10, "{peak}");
@@ -74,7 +75,7 @@ proptest! {
     #[test]
     fn what_the_meter_accepts_is_compiled_and_tried(bytes in mutated(vec![small()])) {
         if metered(&bytes)?.is_some() {
-            // It may be refused here too: it traps when it is started, or gives a place outside its memory.
+            // Preparation may still fail, if the module traps at startup or returns a pointer outside its memory.
             let _ = Module::prepare(&bytes);
         }
     }

@@ -1,22 +1,24 @@
-//! Runs applications: modules that came through the log, and code that is linked into the binary.
+//! Runs applications, either as WebAssembly modules from the log or as native code linked into the binary.
 //!
-//! A [`Registry`] holds what a node can run and makes new versions ready; a [`Host`] makes the calls, one host for each
-//! thread that applies or reads; a [`RehearsalHost`] tries new versions beside them. It implements [`machine::Applications`], which is all that the machine sees of it.
+//! A [`Registry`] holds the code that a node can run, and prepares new versions. A [`Host`] executes calls, and each
+//! thread that applies entries or serves reads has its own. A [`RehearsalHost`] runs new versions alongside the active
+//! ones. The state machine uses this crate only through [`machine::Applications`].
 //!
-//! What it promises: a call's outcome depends on nothing but the module, its input, what the context answered, and the
-//! calls before it in the same entry. Fuel and depth are counted by the module's own instrumented code, so that every
-//! node, whatever its processor, gets the same result, also when it is "out of fuel".
+//! The outcome of a call depends only on the module, its input, the context's responses, and earlier calls in the same
+//! entry. The module's own instrumented code counts fuel and call depth, so every node gets the same result on any
+//! processor, even when fuel runs out.
 //!
-//! What it never does: it never reads a clock or chance, never opens a file or a socket, and never keeps an instance from
-//! one entry to the next. It never turns a fault of this machine into an application's answer: that is a
-//! [`CallError`](machine::CallError), and the node parks or stops. It never undoes anything either: when a call traps,
-//! what it wrote until then is for the machine to throw away.
+//! This crate never reads a clock or a random source, never opens a file or socket, and never reuses an instance across
+//! entries. It never reports a local fault as an application's response: such a fault is a
+//! [`CallError`](machine::CallError), and the node parks or stops. It also never rolls anything back: when a call
+//! traps, the state machine discards the call's writes.
 //!
 //! # Threads
-//! A guest may use a deep native stack (some 134 MiB of address space are set aside). The environment's workers have it; on a thread that
-//! has less left, each call runs on a stack that is mapped for it, which costs some microseconds.
+//! A guest may use a deep native stack, for which about 134 MiB of address space is reserved. The environment's worker
+//! threads have such a stack. On a thread with less stack remaining, each call runs on a temporarily mapped stack,
+//! which costs a few microseconds.
 //!
-//! # Linking an application in
+//! # Linking a native application
 //! ```
 //! use host::{NativeApplication, Registry};
 //! use machine::Version;

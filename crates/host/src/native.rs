@@ -1,4 +1,4 @@
-//! Applications that are linked into the binary.
+//! Native applications, which are linked into the binary.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -11,10 +11,11 @@ use crate::told::{Told, Trapped};
 
 /// One version of an application that is linked into the binary.
 ///
-/// It must be as deterministic as a module, and nothing checks that for it: the same command over the same tables gives
-/// the same bytes on every machine, with no clock, chance, file or network, no order of a hash map and no state of its
-/// own between calls. A panic is a trap, as in a module (the panic hook still reports it on the node's standard error);
-/// an abort, a native stack overflow or an endless loop is the end of the node.
+/// The code must be deterministic, and unlike for a module, nothing enforces this. The same command on the same tables
+/// must produce the same bytes on every machine. The code must not use a clock, randomness, files, the network or hash
+/// map iteration order, and must not keep state between calls. A panic is treated as a trap, as in a module, although
+/// the panic hook still prints it to the node's standard error. An abort, a stack overflow or an infinite loop takes
+/// the node down.
 #[derive(Clone)]
 pub struct NativeApplication {
     name: String,
@@ -24,7 +25,7 @@ pub struct NativeApplication {
 }
 
 impl NativeApplication {
-    /// The code of that version of that application.
+    /// Registers `code` as the given version of the named application.
     #[must_use]
     pub fn new(name: impl Into<String>, version: Version, code: impl sdk::Application + 'static) -> Self {
         NativeApplication {
@@ -35,15 +36,16 @@ impl NativeApplication {
         }
     }
 
-    /// An application `poison` of which every command fails as if the program around it did: for tests of what a node does
-    /// then.
+    /// Returns an application named `poison` whose commands all simulate a crash of the server itself. For testing how
+    /// a node handles such a crash.
     #[doc(hidden)]
     #[must_use]
     pub fn poison() -> Self {
         NativeApplication::new("poison", Version(1), Poison).unguarded()
     }
 
-    /// Lets panics of the code through, as if they were faults of the program around it: for tests of what a node does then.
+    /// Lets the application's panics propagate as if they were bugs in the server. For testing how a node handles such
+    /// a crash.
     #[doc(hidden)]
     #[must_use]
     pub fn unguarded(mut self) -> Self {
@@ -51,46 +53,47 @@ impl NativeApplication {
         self
     }
 
-    /// The application's name.
+    /// Returns the application's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The version.
+    /// Returns the application's version.
     #[must_use]
     pub fn version(&self) -> Version {
         self.version
     }
 
-    /// What nodes compare with each other in place of a module's digest: SHA-256 of `native`, the name, and the version
-    /// as four bytes, least first.
+    /// Returns the value that nodes compare instead of a module digest: the SHA-256 of `native`, the name, and the
+    /// version as four little-endian bytes.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let parts = [b"native", self.name.as_bytes(), &self.version.0.to_le_bytes()];
         Digest::of(&parts.concat())
     }
 
-    /// Makes a call.
+    /// Runs a call, and returns its outcome and diagnostics.
     pub(crate) fn call(&self, call: &Call<'_>, context: &mut dyn Context) -> (CallOutcome, Told) {
         let mut adapter = Adapter {
             context,
             misuse: None,
             lines: String::new(),
         };
-        // After a panic the adapter is asked for nothing but `misuse`, and all that the call did is void.
+        // After a panic, only the adapter's `misuse` and log lines are read, and all effects of the call are discarded.
         let answer = catch_unwind(AssertUnwindSafe(|| self.answer(call, &mut adapter)));
         let mut told = Told {
             lines: adapter.lines,
             trap: None,
         };
         let outcome = match (adapter.misuse, answer) {
-            // Also when the application caught the unwinding and went on: a module could not have.
+            // This applies even if the application caught the unwind and continued, because a module could not do so.
             (Some(Misuse::Stop(stop)), _) => Err(Trap::Stop(stop)),
             (Some(misuse @ Misuse::Failed(_)), _) => Err(Trap::Misuse(misuse)),
             (None, Err(panic)) if !self.guarded => resume_unwind(panic),
             (None, Err(panic)) => {
-                // The panic hook has said where; and another binary may say it otherwise, so that no reply can.
+                // The panic hook has printed the location. The message must not appear in a reply, because it can
+                // differ between binaries.
                 let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
                 told.trap = Some(Trapped {
                     why: text.or_else(|| panic.downcast_ref().cloned()).unwrap_or_default(),
@@ -154,23 +157,23 @@ struct Poison;
 
 impl sdk::Application for Poison {
     fn apply(&self, _: &mut sdk::Context<'_>, _: sdk::Command<'_>) -> Result<sdk::Reply, sdk::Refusal> {
-        // Not by `panic!`: the panic hook has nothing to tell.
+        // Unlike `panic!`, this does not invoke the panic hook.
         resume_unwind(Box::new("poison"))
     }
 }
 
-/// Bytes of lines after which no more are taken from one call.
+/// The log output of one call, in bytes, after which further lines are dropped.
 const LINES_BYTES_MAX: usize = 8 << 10;
 
-/// What a refused host call unwinds with.
+/// The panic payload with which a rejected host call unwinds.
 struct Refused;
 
-/// The machine's context as the sdk's host.
+/// Adapts the state machine's context to the SDK's host trait.
 struct Adapter<'c> {
     context: &'c mut dyn Context,
-    /// Why a host call was refused. From then on every host call is.
+    /// The reason that a host call was rejected. Once this is set, all further host calls are rejected.
     misuse: Option<Misuse>,
-    /// What the application logged.
+    /// The lines that the application logged.
     lines: String,
 }
 

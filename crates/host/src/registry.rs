@@ -7,7 +7,8 @@ use parking_lot::RwLock;
 use crate::wasm::{self, Module, meter};
 use crate::{Host, NativeApplication, PrepareError};
 
-/// The code that a node can run: modules by digest and meter, and applications that are linked in. Cloning shares it.
+/// The code that a node can run: compiled modules, keyed by digest and meter version, and native applications. Clones
+/// share the same state.
 #[derive(Clone)]
 pub struct Registry {
     shared: Arc<Shared>,
@@ -22,13 +23,13 @@ struct Shared {
 pub(crate) enum Ready {
     /// A compiled module.
     Wasm(Arc<Module>),
-    /// Linked in.
+    /// A native application.
     Native(NativeApplication),
 }
 
 impl Registry {
-    /// A registry with the applications that are linked into this binary, and no modules. Of two under the same name and
-    /// version the later one counts.
+    /// Creates a registry with the given native applications and no modules. If two have the same name and version, the
+    /// later one wins.
     #[must_use]
     pub fn new(native: Vec<NativeApplication>) -> Registry {
         let mut by_name: BTreeMap<String, BTreeMap<Version, NativeApplication>> = BTreeMap::new();
@@ -44,11 +45,11 @@ impl Registry {
         }
     }
 
-    /// Makes a version ready to run on this node and gives the digest that every node must come to: that of the module
-    /// with the meter in it, or of native code's name and version. Doing it again costs little.
+    /// Prepares a version to run on this node, and returns the digest on which all nodes must agree. This is the digest
+    /// of the instrumented module, or of a native application's name and version. Repeated calls are cheap.
     ///
-    /// It blocks for as long as compiling takes (some 30 ms for a small module, seconds for a large one): call it on a
-    /// worker. Several threads may. `module` holds the module's bytes, if this node has them.
+    /// Blocks while compiling, which takes about 30 ms for a small module and seconds for a large one, so call it on a
+    /// worker thread. Concurrent calls are safe. `module` contains the module's bytes, if this node has them.
     ///
     /// # Errors
     /// See [`PrepareError`].
@@ -65,14 +66,14 @@ impl Registry {
         }
     }
 
-    /// Whether the version can run now.
+    /// Returns whether the version is ready to run.
     #[must_use]
     pub fn is_ready(&self, code: &Code, manifest: &Manifest) -> bool {
         self.find(manifest, code).is_some()
     }
 
-    /// Refuses what [`Registry::prepare`] would refuse for the module's own sake, short of compiling and trying it: for
-    /// an early answer to whoever sends a module.
+    /// Validates a module as [`Registry::prepare`] does, but without compiling it or running its self-test. This gives
+    /// an early response to the client that uploads the module.
     ///
     /// # Errors
     /// See [`PrepareError`].
@@ -81,7 +82,8 @@ impl Registry {
         Ok(())
     }
 
-    /// All that [`Registry::prepare`] does for a module, compiling and trying it, with nothing kept of it. It blocks as long.
+    /// Validates, compiles and self-tests a module as [`Registry::prepare`] does, and discards the result. Blocks while
+    /// compiling.
     ///
     /// # Errors
     /// See [`PrepareError`].
@@ -90,7 +92,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Lets go of a module that no kept version needs. Calls that run go on.
+    /// Removes a module that no retained version needs. Calls in progress are unaffected.
     pub fn forget(&self, code: &Code) {
         match code {
             Code::Wasm { module, meter } => drop(self.shared.modules.write().remove(&(*module, *meter))),
@@ -98,18 +100,18 @@ impl Registry {
         }
     }
 
-    /// The meter that new changes are to name.
+    /// Returns the meter version that new changes should use.
     #[must_use]
     pub fn meter(&self) -> MeterNumber {
         MeterNumber(meter::METER)
     }
 
-    /// The applications that are linked in, in order of name and version.
+    /// Returns the native applications, ordered by name and version.
     pub fn linked(&self) -> impl Iterator<Item = &NativeApplication> {
         self.shared.native.values().flat_map(BTreeMap::values)
     }
 
-    /// What makes calls, for one thread that applies or reads.
+    /// Creates a host for one thread that applies entries or serves reads.
     #[must_use]
     pub fn host(&self) -> Host {
         Host::new(self.clone())

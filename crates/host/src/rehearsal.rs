@@ -1,4 +1,5 @@
-//! Rehearsal: new versions tried on real commands, apart from what runs them for good, and compared with those in force.
+//! Rehearsal: runs new versions on live commands, isolated from the real state, and compares their results with those
+//! of the active versions.
 
 mod compare;
 
@@ -16,31 +17,31 @@ pub use self::compare::same_document;
 use self::compare::{Verdict, compare};
 use crate::{Host, Registry};
 
-/// Tries new versions for one node, and counts what comes out otherwise.
+/// Runs rehearsals on one node, and counts the results that differ.
 pub struct RehearsalHost {
     node: NodeId,
     applications: Host,
     converter: Host,
-    /// Asks conditions, which are not to use up what the above have.
+    /// A separate host for evaluating conditions, so that they do not consume the resources of the hosts above.
     conditions: Host,
-    /// By change: applications are rehearsed side by side.
+    /// The open window of each change. Several applications can be rehearsed concurrently.
     open: BTreeMap<ChangeId, Open>,
     reports: Vec<Rehearsed>,
-    /// Changes on whose trials this program itself failed, and how.
+    /// The changes whose rehearsal hit a bug in the server itself, each with the reason.
     faults: Vec<(ChangeId, String)>,
 }
 
-/// The window in which this node rehearses.
+/// A window that this node is currently rehearsing.
 struct Open {
     window: Index,
     plan: RehearsalPlan,
     findings: Findings,
-    /// Some of its commands were not tried here that others try: nothing is said of it.
+    /// Whether this node missed commands that other nodes rehearse. If so, it does not report the window.
     has_gap: bool,
 }
 
 impl RehearsalHost {
-    /// Of a node that can run what `registry` holds.
+    /// Creates the rehearsal host for `node`, which runs the code in `registry`.
     #[must_use]
     pub fn new(node: NodeId, registry: &Registry) -> RehearsalHost {
         RehearsalHost {
@@ -54,23 +55,24 @@ impl RehearsalHost {
         }
     }
 
-    /// What is to be said in the log of the windows that were closed since the last call.
+    /// Returns the reports to propose for the windows that have closed since the last call.
     pub fn take_reports(&mut self) -> Vec<Rehearsed> {
         std::mem::take(&mut self.reports)
     }
 
-    /// The changes whose trials this program itself has failed on since the last call, and how.
+    /// Returns the changes whose rehearsal has hit a bug in the server itself since the last call, each with the
+    /// reason.
     pub fn take_faults(&mut self) -> Vec<(ChangeId, String)> {
         std::mem::take(&mut self.faults)
     }
 
-    /// Whether commands are tried now.
+    /// Returns whether any commands are currently being rehearsed.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.open.values().any(|open| !open.has_gap)
     }
 
-    /// Leaves the rest of the window to others.
+    /// Skips the rest of every open window, leaving it to other nodes.
     pub fn pass_by(&mut self) {
         for open in self.open.values_mut() {
             open.has_gap = true;
@@ -87,7 +89,7 @@ impl Rehearser for RehearsalHost {
             window: open.window,
             findings: open.findings,
         }));
-        // Changes that have ended leave their last window behind.
+        // A change that has ended never closes its last window, so the map must be bounded.
         while self.open.len() >= limits::APPLICATIONS_MAX {
             self.open.pop_first();
         }
@@ -106,7 +108,8 @@ impl Rehearser for RehearsalHost {
         self.open.get(&change).is_some_and(|open| {
             open.window == window
                 && !open.has_gap
-                // By count and place alone, so that all nodes of the window try the same.
+                // The choice depends only on the count and the position, so that all nodes of the window rehearse the
+                // same commands.
                 && open.findings.commands < limits::REHEARSED_IN_WINDOW_MAX
                 && is_drawn(index, place, open.plan.one_in)
         })
@@ -163,13 +166,13 @@ impl Rehearser for RehearsalHost {
     }
 }
 
-/// Judges what a version makes of commands that were answered before, apart from any rehearsal.
+/// Compares a version's results with those of previously executed commands, outside a live rehearsal.
 pub struct Judge {
     conditions: Host,
 }
 
 impl Judge {
-    /// One that can run what `registry` holds.
+    /// Creates a judge that runs the code in `registry`.
     #[must_use]
     pub fn new(registry: &Registry) -> Judge {
         Judge {
@@ -177,20 +180,20 @@ impl Judge {
         }
     }
 
-    /// Whether a rehearsal would count that as equal, or as what the new version says is meant to be otherwise.
+    /// Returns whether a rehearsal would count the trial as equal, or as a difference that the new version declares.
     ///
     /// # Errors
-    /// A condition could not be asked, for reasons of this node alone.
+    /// Fails if a local problem on this node prevents the evaluation of a condition.
     pub fn approves(&mut self, trial: &Trial<'_>) -> Result<bool, Stop> {
         let verdict = judged(trial, &[], &mut self.conditions)?;
         Ok(matches!(verdict, Verdict::Equal | Verdict::AsExpected))
     }
 }
 
-/// Compares both ends of a command, and asks the conditions that the new version declares.
+/// Compares the two results of a command, evaluating the conditions that the new version declares.
 fn judged(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) -> Result<Verdict, Stop> {
     if !trial.declared.is_empty() {
-        // What they come to depends on this command alone, and on no other that the entry has.
+        // Start with new instances, so that the conditions' results do not depend on other commands in the entry.
         conditions.end_entry();
     }
     let mut stopped = None;
@@ -209,10 +212,11 @@ fn judged(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) -> Re
     stopped.map_or(Ok(verdict), Err)
 }
 
-/// Fuel after which a command's conditions are not asked any more: what is left differs unexpectedly.
+/// The fuel budget for all conditions of one command. Once it is exhausted, the remaining differences count as
+/// unexpected.
 const CONDITIONS_FUEL: u64 = 200_000_000;
 
-/// Whether a condition holds, in jq, for what lies there under both versions.
+/// Evaluates a jq condition on `both`, which contains the old and the new value.
 fn holds(
     transform: Option<&ApplicationVersion>,
     applications: &mut Host,
@@ -230,7 +234,7 @@ fn holds(
     }
 }
 
-/// All that the new version did, so that two nodes that differ in any of it are found out.
+/// Encodes all effects of the new version, so that the digest reveals any difference between two nodes.
 fn bytes_of(trial: &Trial<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     trial.index.encode(&mut bytes);
@@ -242,7 +246,7 @@ fn bytes_of(trial: &Trial<'_>) -> Vec<u8> {
         schedule,
     } = &trial.new;
     match outcome {
-        // Another binary may have other words for it.
+        // Encode only the code, because the message can differ between binaries.
         machine::Outcome::Failed(failure) if trial.wordless => failure.code().encode(&mut bytes),
         outcome => outcome.encode(&mut bytes),
     }
@@ -267,7 +271,8 @@ fn bytes_of(trial: &Trial<'_>) -> Vec<u8> {
     bytes
 }
 
-/// Whether one of the commands that are tried stands there, where one in `one_in` is. SplitMix64's finisher spreads them.
+/// Returns whether the command at this index and position is in a sample of one in `one_in`. Uses SplitMix64's
+/// finalizer as the hash.
 fn is_drawn(index: Index, place: usize, one_in: u64) -> bool {
     if one_in <= 1 {
         return true;
@@ -350,7 +355,7 @@ mod tests {
         );
         assert_eq!(findings.samples[0].what, "reply:put: 1 → 2");
         assert!(!host.is_open(), "this node does not rehearse in the next window");
-        // Another end is another digest, and so is another place.
+        // The digest depends on both the result and the position.
         let digest = |place, new| {
             let mut host = rehearsing(1);
             host.tried(trial(place, new));
@@ -388,7 +393,8 @@ mod tests {
         );
     }
 
-    /// What is said of replies `old` and `new` where the version declares that difference, under that condition.
+    /// Returns the findings for the results `old` and `new`, if the version declares a difference at `at` with the
+    /// condition `when`.
     fn declared(at: &str, when: &str, (old, new): (End, End)) -> Findings {
         let registry = Registry::new(Vec::new());
         let transform = ApplicationVersion {

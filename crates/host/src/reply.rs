@@ -1,12 +1,12 @@
-//! The limit of an application's answer, the same for modules and for code that is linked in.
+//! The size limit for an application's reply, which is the same for modules and native code.
 
 use machine::failure::Oversize;
 use machine::{Misuse, Trap, limits};
 
-/// The answer, if it is not too large.
+/// Returns the reply if it is within the size limit.
 ///
 /// # Errors
-/// The trap that it becomes otherwise.
+/// Returns a trap if the reply is too large.
 pub(crate) fn bounded<T: AsRef<[u8]>>(answer: T) -> Result<T, Trap> {
     let bytes = answer.as_ref().len();
     if bytes <= limits::COMMAND_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! A command's world for tests: one map, and a list of what happened.
+//! An in-memory command context for tests: one map of rows, and a list of events.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -6,7 +6,8 @@ use std::ops::Bound;
 use bytes::Bytes;
 use machine::{Context, Failure, FailureCode, Index, Misuse, Pair, Stop, TimeMs};
 
-/// Knows table `t` and stream `s`; everything else is a misuse. Table `broken` stands for a failing disk.
+/// A context with table `t` and stream `s`. Any other name is a misuse, except that table `broken` simulates a disk
+/// failure.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Memory {
     pub(crate) rows: BTreeMap<Vec<u8>, Bytes>,
@@ -14,7 +15,7 @@ pub(crate) struct Memory {
     pub(crate) index: Index,
     pub(crate) time: TimeMs,
     pub(crate) chance: u64,
-    /// Host calls so far.
+    /// The number of host calls so far.
     pub(crate) calls: usize,
 }
 

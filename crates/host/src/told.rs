@@ -1,39 +1,39 @@
-//! What applications say goes into this node's log: the lines that they log, and why a call trapped. None of it is part of a
-//! reply, of the state or of a digest.
+//! Writes application diagnostics to this node's log: the lines that applications log, and the causes of traps. None of
+//! this is part of a reply, the state or a digest.
 
 use std::collections::BTreeMap;
 
 use machine::{Call, Index, Manifest, TRANSFORM, TimeMs};
 use tracing::{info, warn};
 
-/// Lines that one application may write in a second, by the log's time: a node that is behind leaves out more.
+/// The number of lines that one application may log per second of log time.
 const LINES_A_SECOND: u32 = 100;
 
-/// What was said of one call beside its outcome.
+/// The diagnostic output of one call.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Told {
     /// Lines that the application logged.
     pub(crate) lines: String,
-    /// Why it trapped, if it did.
+    /// The details of the trap, if the call trapped.
     pub(crate) trap: Option<Trapped>,
 }
 
-/// Why a call trapped, as far as this node can tell.
+/// The cause of a trap, as far as this node can determine it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Trapped {
-    /// The panic's text, or what the processor found.
+    /// The panic message, or the fault that the engine detected.
     pub(crate) why: String,
-    /// The functions that were running, the innermost first.
+    /// The guest's call stack, innermost function first.
     pub(crate) functions: Vec<String>,
 }
 
-/// Writes it, and leaves out what is too much.
+/// A logger for application diagnostics, with a rate limit for each application.
 #[derive(Debug, Default)]
 pub(crate) struct Teller {
     applications: BTreeMap<String, Second>,
 }
 
-/// The second in which an application wrote last.
+/// The rate limit state for the last second in which an application logged.
 #[derive(Debug, Default)]
 struct Second {
     number: u64,
@@ -42,7 +42,8 @@ struct Second {
 }
 
 impl Second {
-    /// Whether one more line may be written at that time; before the first of a second, how many were left out.
+    /// Returns whether another line may be logged at `time`. At the start of a new second, calls `before_first` with
+    /// the number of dropped lines, if there are any.
     fn admit(&mut self, time: TimeMs, before_first: impl FnOnce(u64)) -> bool {
         let number = time.0 / 1_000;
         if number != self.number {
@@ -60,12 +61,12 @@ impl Second {
 }
 
 impl Teller {
-    /// Writes what was said of a call for the entry at `index`, whose time is `time`.
+    /// Logs the diagnostics of a call for the entry at `index`, whose log time is `time`.
     pub(crate) fn tell(&mut self, manifest: &Manifest, call: &Call<'_>, (index, time): (Index, TimeMs), told: &Told) {
         let Manifest {
             application, version, ..
         } = manifest;
-        // Programs that fail on a document are told of where they were asked to run.
+        // A jq program's failure is reported to the caller that ran the program.
         if (told.lines.is_empty() && told.trap.is_none()) || application == TRANSFORM {
             return;
         }
@@ -100,7 +101,7 @@ fn name(call: &Call<'_>) -> String {
     }
 }
 
-/// An application's text must not move the cursor of who reads the log.
+/// Escapes control characters, so that an application cannot manipulate the terminal that displays the log.
 fn printable(text: &str) -> String {
     let escaped = |character: char| match character.is_control() {
         true => character.escape_default().to_string(),

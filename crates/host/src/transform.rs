@@ -1,8 +1,9 @@
-//! What runs the programs of manifests: a module of ours, built from jaq and kept under `apps/transform`, installed and called
-//! like any application ([`machine::transform`]).
+//! The built-in module that runs the jq programs in manifests. It is built from jaq, checked in under `apps/transform`,
+//! and installed and called like any application ([`machine::transform`]).
 //!
-//! So a program has fuel, depth and memory as an application has them, and two nodes come to the same bytes, be it a document, a
-//! refusal or a trap. Natively the same library would take the process with it on deep recursion, and knows no end of its own.
+//! A program therefore has the same fuel, depth and memory limits as an application, and all nodes produce the same
+//! document, refusal or trap. If the library ran natively, deep recursion would crash the process, and a program could
+//! run forever.
 
 use std::sync::LazyLock;
 
@@ -12,16 +13,17 @@ use machine::{
 
 use crate::{Registry, meter};
 
-/// What each program of a contract does, for people, and why it cannot be compiled, if it cannot.
+/// A description of each program in a contract, with the result of compiling it.
 pub type Compiled = Vec<(String, Result<(), Miscast>)>;
 
-/// The module, as it is kept.
+/// The checked-in module.
 pub const MODULE: &[u8] = include_bytes!("../../../apps/transform/transform.wasm");
 
-/// The module's version. Another module is another version: programs that answer already keep the one that runs them.
+/// The module's version. Any change to the module requires a new version, because programs that are already active keep
+/// using their original module.
 pub const VERSION: Version = Version(2);
 
-/// The manifest of the module.
+/// Returns the module's manifest.
 #[must_use]
 pub fn manifest() -> Manifest {
     Manifest {
@@ -35,7 +37,7 @@ pub fn manifest() -> Manifest {
     }
 }
 
-/// The module as code, with the meter that new changes are to name.
+/// Returns the module's `Code`, with the meter version that new changes should use.
 #[must_use]
 pub fn code() -> Code {
     static DIGEST: LazyLock<Digest> = LazyLock::new(|| Digest::of(MODULE));
@@ -45,7 +47,7 @@ pub fn code() -> Code {
     }
 }
 
-/// Compiles each program of a contract, by that version of [`TRANSFORM`].
+/// Compiles each program of a contract with the given version of [`TRANSFORM`].
 #[must_use]
 pub fn compile(transform: &ApplicationVersion, registry: &Registry, contract: &Contract) -> Compiled {
     let mut host = registry.host();
@@ -61,8 +63,8 @@ pub fn compile(transform: &ApplicationVersion, registry: &Registry, contract: &C
     contract.programs().map(&mut compile).collect()
 }
 
-/// The same where [`TRANSFORM`] is still to be installed, by what would be. It takes as long as that takes to compile: a second or
-/// so of a processor.
+/// Compiles each program of a contract with the built-in module, for use before [`TRANSFORM`] is installed. This first
+/// compiles the module itself, which takes about a second of CPU time.
 #[must_use]
 pub fn compile_beforehand(contract: &Contract) -> Compiled {
     let transform = ApplicationVersion {
@@ -79,7 +81,7 @@ pub fn compile_beforehand(contract: &Contract) -> Compiled {
     }
 }
 
-/// Why a program is none, out of the refusal, which is an object for programs.
+/// Extracts the compile error from a refusal, which is a JSON object.
 fn reason(refusal: String) -> String {
     let object = json::parse(&refusal).unwrap_or_default();
     match object["reason"].as_str() {

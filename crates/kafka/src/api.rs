@@ -1,44 +1,41 @@
-//! Every API that is spoken, in one table, and the frames around its messages.
+//! The table of supported APIs, and the framing of their messages.
 
 use bytes::Bytes;
 
 use crate::messages::*;
 use crate::wire::{Error, Reader, Wire};
 
-/// One API, and the versions of it that are spoken.
+/// An API and its supported versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Api {
-    /// Its number.
+    /// The API key.
     pub key: i16,
-    /// Its name.
     pub name: &'static str,
-    /// The oldest version.
+    /// The lowest supported version.
     pub min: i16,
-    /// The newest.
+    /// The highest supported version.
     pub max: i16,
 }
 
-/// A request as a client sees it.
+/// A request type, with its API and its response type.
 pub trait Call: Wire {
-    /// Its API.
     const API: Api;
-    /// What answers it.
     type Response: Wire;
 }
 
 macro_rules! apis {
     ($($key:literal $name:ident $min:literal..=$max:literal => $response:ident;)*) => {
-        /// All of them.
+        /// All supported APIs.
         pub const APIS: &[Api] = &[$($name::API),*];
 
-        /// Any request.
+        /// A request of any supported API.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Request {
             $(#[doc = concat!("API ", $key, ".")] $name($name),)*
         }
 
         impl Request {
-            /// Reads what follows a header. Bytes behind the last field are ignored: some clients send them.
+            /// Decodes the request that follows `header`. Trailing bytes are ignored, because some clients send them.
             ///
             /// # Errors
             /// See [`Error`].
@@ -49,7 +46,7 @@ macro_rules! apis {
                 }
             }
 
-            /// Appends it, without a header.
+            /// Appends the encoded request, without a header.
             pub fn write(&self, out: &mut Vec<u8>, version: i16) {
                 match self {
                     $(Request::$name(request) => request.write(out, version),)*
@@ -64,8 +61,8 @@ macro_rules! apis {
     };
 }
 
-// Produce and SaslHandshake begin at 0, though what those versions carry is refused: librdkafka neither compresses nor signs in
-// where they are missing (KAFKA-18659).
+// Produce and SaslHandshake advertise version 0, although such requests are rejected. Without those versions,
+// librdkafka neither compresses nor authenticates (KAFKA-18659).
 apis! {
     0 Produce 0..=8 => ProduceResponse;
     1 Fetch 4..=11 => FetchResponse;
@@ -99,21 +96,21 @@ apis! {
     47 OffsetDelete 0..=0 => OffsetDeleteResponse;
 }
 
-/// What stands before each request.
+/// The header of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
     /// See [`Api::key`].
     pub key: i16,
-    /// The request's version, and its response's.
+    /// The version of the request and of its response.
     pub version: i16,
-    /// Comes back with the response.
+    /// The correlation id, which the response echoes.
     pub correlation: i32,
-    /// What the client calls itself.
+    /// The client id.
     pub client: String,
 }
 
 impl Header {
-    /// Reads it.
+    /// Decodes a header.
     ///
     /// # Errors
     /// See [`Error`].
@@ -127,14 +124,14 @@ impl Header {
         })
     }
 
-    /// The frame of the response.
+    /// Encodes the frame of the response to this request.
     #[must_use]
     pub fn answer(&self, response: &impl Wire) -> Vec<u8> {
         with_length(&self.correlation, response, self.version)
     }
 }
 
-/// The frame of a request in its newest version, for tests and benchmarks.
+/// Encodes the frame of a request in its highest supported version, for tests and benchmarks.
 #[must_use]
 pub fn frame<C: Call>(correlation: i32, request: &C) -> Vec<u8> {
     with_length(
@@ -144,7 +141,7 @@ pub fn frame<C: Call>(correlation: i32, request: &C) -> Vec<u8> {
     )
 }
 
-/// The correlation id and the response in a frame without its length.
+/// Decodes the correlation id and the response from a frame without its length prefix.
 ///
 /// # Errors
 /// See [`Error`].

@@ -1,4 +1,4 @@
-//! Record batches of format v2 as clients write and read them (<https://kafka.apache.org/documentation/#recordbatch>).
+//! Record batches in format v2, as clients write and read them (<https://kafka.apache.org/documentation/#recordbatch>).
 
 use bytes::{BufMut, Bytes};
 use machine::kafka::{Code, Record, Refusal, Sequenced};
@@ -7,7 +7,8 @@ use machine::{Offset, TimeMs};
 use crate::compression::{Budget, unpack};
 use crate::limits::ELEMENTS_MAX;
 
-/// Where the fields of the header stand. The length counts from the leader's epoch on, the checksum from the attributes on.
+/// The byte offsets of the header fields. The length covers everything from the leader epoch on, and the checksum
+/// covers everything from the attributes on.
 const LENGTH: usize = 8;
 const LEADER_EPOCH: usize = 12;
 const MAGIC: usize = 16;
@@ -22,15 +23,15 @@ const SEQUENCE: usize = 53;
 const COUNT: usize = 57;
 const RECORDS: usize = 61;
 
-/// Bits of the attributes. Those above them are of transactions.
+/// Bit masks of the attributes. The higher bits are used for transactions.
 const COMPRESSION: u8 = 0b0111;
 const APPEND_TIME: u8 = 0b1000;
 
-/// One whole batch whose checksum is right.
+/// A complete batch with a valid checksum.
 #[derive(Debug, Clone)]
 pub struct Batch {
     bytes: Bytes,
-    /// Its records.
+    /// The decompressed records.
     unpacked: Bytes,
 }
 
@@ -38,7 +39,7 @@ impl Batch {
     /// Removes the first batch from trusted bytes and decompresses it, without a time limit.
     ///
     /// # Errors
-    /// The batch is damaged or too large.
+    /// Fails if the batch is corrupt or too large.
     pub fn take(from: &mut Bytes) -> Result<Batch, Refusal> {
         Batch::take_within(from, Budget::for_stored(&|| false))
     }
@@ -52,7 +53,7 @@ impl Batch {
     /// Removes the first batch from `from` and decompresses it within `budget`.
     ///
     /// # Errors
-    /// The error for its producer.
+    /// Returns the error to send to the producer.
     pub fn take_within(from: &mut Bytes, budget: Budget<'_>) -> Result<Batch, Refusal> {
         if from.get(MAGIC).is_some_and(|magic| *magic < 2) {
             return Err(
@@ -74,13 +75,13 @@ impl Batch {
         Ok(Batch { bytes, unpacked })
     }
 
-    /// How many records it says that it has.
+    /// Returns the record count from the header.
     #[must_use]
     pub fn count(&self) -> u32 {
         u32::from_be_bytes(field(&self.bytes, COUNT))
     }
 
-    /// Its place among those of its producer, if that is idempotent.
+    /// Returns the batch's sequence information, or `None` if its producer is not idempotent.
     #[must_use]
     pub fn sequenced(&self) -> Option<Sequenced> {
         Some(Sequenced {
@@ -90,10 +91,11 @@ impl Batch {
         })
     }
 
-    /// Reads all records as a consumer will, and gives the latest timestamp; none where no record has one.
+    /// Validates all records by decoding them as a consumer would. Returns the latest timestamp, or `None` if no record
+    /// has one.
     ///
     /// # Errors
-    /// A record is damaged, or they are not counted from 0 without a gap.
+    /// Fails if a record is malformed, or if the offset deltas are not consecutive from 0.
     pub fn check(&self) -> Result<Option<TimeMs>, Refusal> {
         let (mut next, mut latest) = (0, None);
         self.each(|record| {
@@ -104,10 +106,10 @@ impl Batch {
         is_counted.then_some(latest).ok_or_else(damaged)
     }
 
-    /// Offset and timestamp of each record.
+    /// Returns the offset and timestamp of each record.
     ///
     /// # Errors
-    /// A record is damaged.
+    /// Fails if a record is malformed.
     pub fn times(&self) -> Result<Vec<(Offset, TimeMs)>, Refusal> {
         let mut times = Vec::new();
         self.each(|record| {
@@ -117,10 +119,10 @@ impl Batch {
         Ok(times)
     }
 
-    /// Its records.
+    /// Decodes the records.
     ///
     /// # Errors
-    /// One is damaged, or they and their headers are too many.
+    /// Fails if a record is malformed, or if there are too many records and headers.
     pub fn records(&self) -> Result<Vec<(Offset, Record)>, Refusal> {
         let (mut records, mut elements) = (Vec::new(), 0);
         let shared = |bytes| self.unpacked.slice_ref(bytes);
@@ -150,12 +152,13 @@ impl Batch {
         }
     }
 
-    /// Its bytes as they are kept: with the latest timestamp, which some producers leave out. Where that `is_append_time`, it counts for
-    /// all records.
+    /// Returns the bytes to store, with the maximum timestamp set to `latest` because some producers omit it. If
+    /// `is_append_time` is set, that timestamp applies to all records.
     #[must_use]
     pub fn stamped(&self, latest: TimeMs, is_append_time: bool) -> Bytes {
         let mut bytes = self.bytes.to_vec();
-        // As in every stream: nothing that was served is ever truncated, so no reader needs to tell epochs apart.
+        // The leader epoch is 0, as in every stream. Served records are never truncated, so readers do not need to
+        // distinguish epochs.
         bytes[LEADER_EPOCH..MAGIC].fill(0);
         bytes[ATTRIBUTES + 1] |= if is_append_time { APPEND_TIME } else { 0 };
         bytes[TIME_MAX..PRODUCER].copy_from_slice(&latest.0.to_be_bytes());
@@ -185,7 +188,8 @@ impl Batch {
     }
 }
 
-/// One uncompressed batch of records in the order of their offsets, which lie less than 2^31 apart; no bytes for no records.
+/// Encodes records as one uncompressed batch. The records must be ordered by offset, and their offsets must span less
+/// than 2^31. Returns no bytes if there are no records.
 #[must_use]
 pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Bytes {
     let (Some((base, first)), Some((last, _))) = (records.first(), records.last()) else {
@@ -206,7 +210,7 @@ pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Byt
     out.put_u32(records.len() as u32);
     let mut one = vec![0];
     for (offset, record) in records {
-        // Its attributes, of which none is used.
+        // Reuse the first byte, which is the record's attributes and is always 0.
         one.truncate(1);
         put_varint(record.time.0.wrapping_sub(first.time.0) as i64, &mut one);
         put_varint(offset.0.wrapping_sub(base.0) as i64, &mut one);
@@ -222,7 +226,7 @@ pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Byt
     sealed(out)
 }
 
-/// With the length and the checksum that these bytes have, if they have a whole header.
+/// Fills in the length and checksum of a batch. A batch with an incomplete header is returned unchanged.
 #[must_use]
 pub fn sealed(mut batch: Vec<u8>) -> Bytes {
     if batch.len() >= RECORDS {
@@ -236,7 +240,7 @@ pub fn sealed(mut batch: Vec<u8>) -> Bytes {
     batch.into()
 }
 
-/// Zeros where the bytes end before it.
+/// Returns the header field at offset `at`, or zeros if `bytes` is too short.
 fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
 }
@@ -256,7 +260,7 @@ fn put_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
 
 struct RecordView<'b> {
     time: Option<TimeMs>,
-    /// Of its offset from the batch's.
+    /// The record's offset relative to the batch's base offset.
     delta: u64,
     key: Option<&'b [u8]>,
     value: Option<&'b [u8]>,
@@ -264,7 +268,7 @@ struct RecordView<'b> {
     headers: Cursor<'b>,
 }
 
-/// Each method gives none where the bytes are damaged.
+/// A cursor over encoded records. Each method returns `None` if the input is malformed.
 struct Cursor<'b>(&'b [u8]);
 
 impl<'b> Cursor<'b> {

@@ -16,7 +16,8 @@ use machine::kafka::{Code, Refusal};
 
 use crate::limits::{GZIP_MEMBERS_MAX, UNPACKED_BYTES_MAX};
 
-/// How Java's snappy streams begin; two versions of four bytes follow, and then blocks behind their lengths.
+/// The magic of Java's (xerial) snappy streams. It is followed by two 4-byte versions, and then by length-prefixed
+/// blocks.
 const XERIAL: &[u8] = b"\x82SNAPPY\0";
 /// Bytes of input that a decoder consumes between two checks of the time limit.
 const CHECK_INTERVAL_BYTES: usize = 4 << 10;
@@ -142,7 +143,7 @@ fn decode(
         return Err(Error::Expired);
     }
     decoded?;
-    // A consumer would read on, and find what nobody has checked.
+    // A consumer would decode the trailing bytes, which have not been validated.
     match input.rest {
         [] => Ok(out),
         [..] => Err(corrupt("bytes follow the compressed frame")),
@@ -189,7 +190,8 @@ impl Read for Input<'_> {
     }
 }
 
-/// Needs no time limit: its work is linear in the sizes of input and output.
+/// Decompresses raw or xerial-framed snappy. It needs no time limit, because its work is linear in the sizes of the
+/// input and output.
 fn snappy(packed: &[u8], origin: Origin) -> Result<Vec<u8>, Error> {
     let mut out = Vec::new();
     let mut add = |block: &[u8]| {

@@ -1,7 +1,7 @@
 //! Kafka's wire format: requests and responses in their non-flexible versions, and record batches.
 //!
-//! It turns bytes into values and back. It never touches a socket or decides anything, and no length that it reads makes it allocate
-//! before the bytes are there.
+//! This crate only encodes and decodes. It performs no I/O and implements no broker logic. It never allocates on the
+//! basis of a length field before the corresponding bytes are present.
 
 mod api;
 pub mod batch;

@@ -1,22 +1,25 @@
-//! Every bound on what a client sends.
+//! The limits on requests from Kafka clients.
 
-/// Bytes of a request.
+/// The maximum size of a request.
 pub const REQUEST_BYTES_MAX: usize = 16 << 20;
-/// Elements of all arrays of a request together; records and headers of a batch that is looked into.
+/// The maximum total number of array elements in a request. It also limits the records and headers of a batch that is
+/// decoded.
 pub const ELEMENTS_MAX: usize = 100_000;
-/// Bytes of a batch once it is unpacked.
+/// The maximum size of a batch after decompression.
 pub const UNPACKED_BYTES_MAX: usize = 16 << 20;
-/// Members of a gzip-compressed HTTP body. A new record batch has only one.
+/// The maximum number of members in a gzip-compressed HTTP body. A new record batch may have only one.
 pub const GZIP_MEMBERS_MAX: usize = 4096;
-/// Bytes of a request of somebody who has yet to sign in.
+/// The maximum size of a request from a client that has not yet authenticated.
 pub const SIGN_IN_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a batch in the log, whatever its topic allows: as it was sent, or unpacked where it is looked into.
+/// The maximum size of a batch in the log, regardless of its topic's configuration. It applies to the batch as sent, or
+/// after decompression if the batch is decoded.
 pub const BATCH_BYTES_MAX: usize = 3 << 20;
-/// Bytes of records in the response to a fetch; its first batch may be larger.
+/// The maximum size of the records in a fetch response. The first batch may exceed it.
 pub const FETCH_BYTES_MAX: usize = 8 << 20;
-/// Bytes of the metadata beside a committed offset, as in Kafka.
+/// The maximum size of the metadata of a committed offset, as in Kafka.
 pub const OFFSET_METADATA_BYTES_MAX: usize = 4096;
-/// The session timeouts that a member may ask for.
+/// The range of session timeouts that a member may request.
 pub const SESSION_MS: std::ops::RangeInclusive<u32> = 1000..=30 * 60 * 1000;
-/// Commands of one batch: all run in one entry. It is what librdkafka packs at most, as it comes.
+/// The maximum number of commands in a batch, all of which run in one entry. It matches librdkafka's default limit on
+/// the records in a batch.
 pub const COMMANDS_MAX: usize = 10_000;

@@ -1,6 +1,6 @@
-//! Requests and responses, as <https://kafka.apache.org/protocol#protocol_messages> describes them.
+//! Requests and responses, as specified in <https://kafka.apache.org/protocol#protocol_messages>.
 //!
-//! Partitions are read without a sign: a negative one is then one that does not exist.
+//! Partition numbers are decoded as unsigned, so a negative number refers to a partition that does not exist.
 
 #![expect(missing_docs, reason = "the protocol's guide says what each field means")]
 
@@ -9,7 +9,7 @@ use machine::kafka::{Code, Refusal};
 
 use crate::wire::{Error, Reader, Wire, messages};
 
-/// Names of topics, each with something for some of its partitions.
+/// A list of topic names, each with values for some of its partitions.
 pub type ByTopic<T> = Vec<(String, Vec<T>)>;
 
 impl<T> From<Result<T, Refusal>> for Outcome {
@@ -223,7 +223,7 @@ messages! {
     IncrementalAlterConfigs { resources: Vec<(Resource, Vec<ConfigChange>)>, validate_only: bool }
     ConfigChange { name: String, operation: i8, value: Option<String> }
 
-    // ACLs. In a filter, null stands for any.
+    // ACLs. In a filter, null matches any value.
     AclResource { kind: i8, name: Option<String>, pattern: i8 }
     AclEntry { principal: Option<String>, host: Option<String>, operation: i8, permission: i8 }
     Acl { resource: AclResource, entry: AclEntry }

@@ -5,24 +5,24 @@ use machine::kafka::Code;
 
 use crate::limits::ELEMENTS_MAX;
 
-/// Why bytes are no message.
+/// An error in decoding a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It ends too early.
+    /// The message is truncated.
     #[error("it is cut off, or a length in it is wrong")]
     Short,
     /// A string is not UTF-8.
     #[error("a string in it is not UTF-8")]
     Text,
-    /// See [`ELEMENTS_MAX`].
+    /// The message has more than [`ELEMENTS_MAX`] array elements.
     #[error("its arrays have more than {ELEMENTS_MAX} elements")]
     Elements,
-    /// Its API and version.
+    /// The API key and version are not supported.
     #[error("version {1} of API {0} is not spoken here: ApiVersions lists those that are")]
     Unsupported(i16, i16),
 }
 
-/// What is left of a message.
+/// A cursor over the unread part of a message.
 #[derive(Debug)]
 pub struct Reader {
     bytes: Bytes,
@@ -30,7 +30,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// At its beginning.
+    /// Creates a reader at the start of `bytes`.
     #[must_use]
     pub fn new(bytes: Bytes) -> Reader {
         Reader {
@@ -39,7 +39,7 @@ impl Reader {
         }
     }
 
-    /// None for a negative length.
+    /// Reads `length` bytes. Returns `None` for a negative length, which encodes null.
     fn take(&mut self, length: i32) -> Result<Option<Bytes>, Error> {
         match usize::try_from(length) {
             Ok(length) if length > self.bytes.len() => Err(Error::Short),
@@ -48,14 +48,14 @@ impl Reader {
     }
 }
 
-/// What can stand in a message of some version.
+/// A type that has a version-dependent encoding in Kafka messages.
 pub trait Wire: Sized {
-    /// Reads one.
+    /// Decodes a value.
     ///
     /// # Errors
     /// See [`Error`].
     fn read(reader: &mut Reader, version: i16) -> Result<Self, Error>;
-    /// Appends it.
+    /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>, version: i16);
 }
 
@@ -109,13 +109,14 @@ impl Wire for Option<String> {
     }
 }
 
-/// Here and below, null is read as empty where the protocol has no use for it: some clients send it.
+/// Null is decoded as empty, because some clients send it for fields that are not nullable. The same applies to bytes
+/// and arrays.
 impl Wire for String {
     fn read(reader: &mut Reader, version: i16) -> Result<Self, Error> {
         Option::read(reader, version).map(Option::unwrap_or_default)
     }
     fn write(&self, out: &mut Vec<u8>, version: i16) {
-        // A message that quotes what a client has sent may be longer than a string can be.
+        // An error message that quotes a client's input may exceed the maximum string length.
         let text = &self[..self.floor_char_boundary(i16::MAX as usize)];
         (text.len() as i16).write(out, version);
         out.extend_from_slice(text.as_bytes());
@@ -169,7 +170,8 @@ impl<A: Wire, B: Wire> Wire for (A, B) {
     }
 }
 
-/// Structs with their fields in the order of the wire. A field may say in which versions it is there, and what it is where nobody says.
+/// Defines message structs, with their fields in wire order. A field may specify the versions in which it is present,
+/// and its default value.
 macro_rules! messages {
     ($($name:ident { $($field:ident: $type:ty $([$versions:pat])? $(= $default:expr)?),* $(,)? })*) => {$(
         #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Requests as real clients send them; `testing/kafka/record.py` makes the files.
+//! Tests with requests that were recorded from real clients. `testing/kafka/record.py` generates the files.
 
 use bytes::{Buf, Bytes};
 use kafka::batch::Batch;
@@ -15,7 +15,7 @@ fn what_each_client_sends_is_read_to_its_last_byte() {
             let mut reader = Reader::new(frames.split_to(length as usize));
             let header = Header::read(&mut reader).unwrap();
             let request = match Request::read(&header, &mut reader) {
-                // A client begins with the newest ApiVersions that it knows.
+                // A client starts with the newest ApiVersions version that it knows.
                 Err(Error::Unsupported(18, _)) => continue,
                 request => request.unwrap(),
             };

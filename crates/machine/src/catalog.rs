@@ -1,6 +1,6 @@
-//! What the cluster knows of itself: applications and their versions, changes, nodes, modules, level.
+//! The cluster's replicated metadata: applications and their versions, changes, nodes, modules and the level.
 //!
-//! The catalog is small, changed by control entries only, and shared as a whole with whoever shows it.
+//! The catalog is small and changes rarely, mostly through control entries. Readers share it as a whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,54 +17,54 @@ use crate::{
     TableId, TableIndex, TableMove, TimeMs, Version, feed_of, record,
 };
 
-/// All of it, as of one index.
+/// The complete catalog as of one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Catalog {
-    /// What belongs to the cluster as a whole. All else is one group's.
+    /// Cluster-wide metadata. All other fields belong to one Raft group.
     pub cluster: ClusterCatalog,
-    /// The group.
+    /// The Raft group that this catalog belongs to.
     pub group: GroupId,
     /// Applications by name.
     pub applications: BTreeMap<String, Application>,
-    /// Changes by id, the finished ones too as long as they are kept.
+    /// Changes by id, including the finished ones that are still retained.
     pub changes: BTreeMap<ChangeId, Change>,
-    /// Members that vote, as of the last membership entry applied.
+    /// The voters, as of the last applied membership entry.
     pub voters: BTreeSet<NodeId>,
     /// Members that do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// Modules that have begun to arrive.
+    /// Modules that are partly or completely uploaded.
     pub modules: BTreeMap<Digest, Module>,
     /// The next table's id.
     pub table_next: TableId,
-    /// Changes that look after themselves once they have switched.
+    /// The safeguards of changes, and their state.
     pub guarded: BTreeMap<ChangeId, Guarded>,
-    /// Applications that were taken out of service, and whose data is still here.
+    /// Applications that were removed and are not purged yet.
     pub removed: BTreeMap<String, Removed>,
-    /// Rehearsals that have begun.
+    /// Rehearsals that have started.
     pub rehearsals: BTreeMap<ChangeId, Rehearsal>,
-    /// Rows that come into the newest shape, or have come, by application.
+    /// Running and finished row conversions, by application.
     pub conversions: BTreeMap<String, Conversions>,
-    /// Entries that were passed by, for ever.
+    /// Entries that were permanently skipped.
     pub skipped: BTreeMap<Index, Skipped>,
-    /// What versions promise beside their manifests, by application.
+    /// The contracts of versions, by application.
     pub contracts: BTreeMap<String, BTreeMap<Version, Contract>>,
-    /// The version of events that consumers are pinned to, by stream and consumer.
+    /// The event version that each pinned consumer reads, by stream and consumer.
     pub pins: BTreeMap<String, BTreeMap<String, u16>>,
-    /// Versions that have answered and that nobody can call any more, by application.
+    /// Retired versions, by application. They were once active, and can no longer be called.
     pub let_go: BTreeMap<String, BTreeSet<Version>>,
-    /// Tables with rows that the version in force does not name, by application.
+    /// Retained tables that the active version does not declare, by application.
     pub kept_tables: BTreeMap<String, BTreeMap<String, TableId>>,
-    /// Voters that changes go on without, until they report.
+    /// For each change, the voters that it does not wait for. A voter counts again once it reports.
     pub absent: BTreeMap<ChangeId, BTreeSet<NodeId>>,
-    /// Indexes of tables, by application.
+    /// Secondary indexes, by application.
     pub indexes: BTreeMap<String, Indexes>,
-    /// Feeds of tables that are on, by application.
+    /// Enabled table feeds, by application.
     pub feeds: BTreeMap<String, Feeds>,
-    /// Tables whose rows come from others, by application.
+    /// Table moves, by application.
     pub moves: BTreeMap<String, Moves>,
     /// Tables with rows that expire.
     pub expiring: BTreeSet<TableId>,
-    /// In which hour of log time each table was written last: so it changes seldom.
+    /// The hour of log time in which each table was last written. The coarse granularity keeps catalog updates rare.
     pub written: BTreeMap<TableId, TimeMs>,
     /// Plain topics, by name.
     pub topics: BTreeMap<String, Topic>,
@@ -72,26 +72,26 @@ pub struct Catalog {
     pub archived: BTreeMap<String, ArchiveSummary>,
 }
 
-/// What the groups of a cluster have in common.
+/// The metadata that all Raft groups of a cluster share.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterCatalog {
-    /// The cluster's id; zero before its first entry.
+    /// The cluster's id, or zero before its first entry.
     pub id: ClusterId,
-    /// The level that is switched on; zero before the first entry.
+    /// The enabled level, or zero before the first entry.
     pub level: Level,
-    /// Nodes ever registered, by id.
+    /// Every node that was ever registered, by id.
     pub nodes: BTreeMap<NodeId, Node>,
     /// The next node's id.
     pub node_next: NodeId,
-    /// Settings of the cluster as a whole.
+    /// Cluster-wide settings.
     pub settings: BTreeMap<Setting, u64>,
-    /// What belongs to its members.
+    /// Membership metadata.
     pub members: MemberCatalog,
-    /// Who serves its clients.
+    /// Whether this cluster or another one serves the clients.
     pub service: Service,
-    /// Who may do what.
+    /// Roles and tokens.
     pub access: Access,
-    /// How connections are secured.
+    /// Connection security settings.
     pub security: Security,
 }
 
@@ -105,7 +105,7 @@ impl Codec for Catalog {
             learners,
             modules,
             table_next,
-            // Below.
+            // `encode_later` encodes the remaining fields.
             guarded: _,
             removed: _,
             rehearsals: _,
@@ -287,10 +287,10 @@ impl Catalog {
     }
 }
 
-/// Appends one part of the catalog.
+/// A function that encodes one part of the catalog.
 type Part<'p> = &'p dyn Fn(&mut Vec<u8>);
 
-/// What came later than the format, and is nothing in what was written before.
+/// Decodes a part that was appended to the format later. Returns the default if the input ends before that part.
 fn or_nothing<T: Codec + Default>(reader: &mut Reader<'_>) -> Result<T, Error> {
     match reader.left() {
         0 => Ok(T::default()),
@@ -300,7 +300,8 @@ fn or_nothing<T: Codec + Default>(reader: &mut Reader<'_>) -> Result<T, Error> {
 
 type OfVersions<T> = BTreeMap<String, BTreeMap<Version, T>>;
 
-/// One part of every contract: each lies by itself, since they came one after the other.
+/// Extracts one part from every contract. The parts are encoded separately because they were added to the format at
+/// different times.
 fn parts<T>(contracts: &OfVersions<Contract>, part: impl Fn(&Contract) -> T) -> OfVersions<T> {
     let of_versions = |versions: &BTreeMap<Version, Contract>| {
         let parts = versions.iter().map(|(version, contract)| (*version, part(contract)));
@@ -330,16 +331,16 @@ fn read_contracts(reader: &mut Reader<'_>) -> Result<OfVersions<Contract>, Error
     Ok(contracts)
 }
 
-/// An application that was taken out of service.
+/// The record of an application's removal from service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removed {
-    /// By which entry.
+    /// The entry that removed the application.
     pub index: Index,
-    /// At what log time.
+    /// The log time of the removal.
     pub time: TimeMs,
-    /// The version that was in force.
+    /// The version that was active.
     pub version: Version,
-    /// Why, for people.
+    /// The reason that the operator gave.
     pub reason: String,
 }
 record!(Removed {
@@ -349,18 +350,18 @@ record!(Removed {
     reason
 });
 
-/// An application that is, or was to be, installed.
+/// An application that is installed, or whose installation was planned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Application {
-    /// The version that answers now; none before the first switch.
+    /// The active version. `None` before the first switch and after removal.
     pub in_force: Option<Version>,
-    /// Versions that have answered, or are to.
+    /// Versions that are planned or have been active, except archived ones.
     pub versions: BTreeMap<Version, ApplicationVersion>,
-    /// Tables by name, for the version in force.
+    /// The active version's table ids, by name.
     pub tables: BTreeMap<String, TableId>,
-    /// The change that can still be taken back, if there is one.
+    /// The change that can still be reverted, if any.
     pub reversible: Option<ChangeId>,
-    /// Which version took over at which index: it answered from the next entry on.
+    /// The index of each switch, and the version that was active from the following entry.
     pub history: Vec<(Index, Version)>,
 }
 record!(Application {
@@ -374,21 +375,21 @@ record!(Application {
 /// One version of an application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplicationVersion {
-    /// What it takes, keeps and emits.
+    /// The declared commands, queries, tables and streams.
     pub manifest: Manifest,
-    /// Where its code is.
+    /// The location of the code.
     pub code: Code,
 }
 record!(ApplicationVersion { manifest, code });
 
-/// A module that came, or is coming, through the log.
+/// A module that is being, or has been, uploaded through the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Module {
-    /// Bytes in all.
+    /// The module's size in bytes.
     pub bytes_total: u64,
-    /// Bytes that are here.
+    /// The number of bytes received so far.
     pub bytes_here: u64,
-    /// When a piece came last.
+    /// The log time of the most recent chunk.
     pub since: TimeMs,
 }
 record!(Module {
@@ -400,17 +401,17 @@ record!(Module {
 /// A node as registered in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Drawn when its data directory was made.
+    /// A random number generated when the node's data directory was created.
     pub nonce: u64,
-    /// For people.
+    /// The name that the operator chose.
     pub name: String,
     /// `HOST:PORT` of the peer protocol.
     pub peer_address: String,
     /// `HOST:PORT` of HTTP and the client protocol.
     pub http_address: String,
-    /// The highest level that its binary knows.
+    /// The highest level that the node's binary supports.
     pub level_max: Level,
-    /// For people: the binary's version.
+    /// The binary's version string. Informational only.
     pub binary: String,
 }
 record!(Node {
@@ -423,7 +424,7 @@ record!(Node {
 });
 
 impl Application {
-    /// One of which no version has answered yet.
+    /// Creates an application that has never had an active version.
     pub(crate) fn planned() -> Application {
         Application {
             in_force: None,
@@ -434,7 +435,7 @@ impl Application {
         }
     }
 
-    /// Whether that version has ever answered.
+    /// Returns whether `version` has ever been active.
     pub(crate) fn has_answered(&self, version: Version) -> bool {
         self.history.iter().any(|(_, number)| *number == version)
     }
@@ -447,14 +448,14 @@ impl Application {
 }
 
 impl Catalog {
-    /// The version of that application that answers now.
+    /// Returns the application's active version.
     #[must_use]
     pub fn in_force(&self, application: &str) -> Option<&ApplicationVersion> {
         let application = self.applications.get(application)?;
         application.versions.get(&application.in_force?)
     }
 
-    /// Why an application does not answer a read.
+    /// Returns the error for a read from an application that has no active version.
     #[must_use]
     pub fn no_answer(&self, name: &str) -> ReadError {
         let application = name.to_owned();
@@ -464,7 +465,7 @@ impl Catalog {
         }
     }
 
-    /// Why an application does not take a command, and what to do.
+    /// Returns the failure cause for a command to an application that has no active version.
     #[must_use]
     pub fn no_application(&self, name: &str) -> Cause {
         let removed = self.removed.get(name).cloned();
@@ -472,7 +473,7 @@ impl Catalog {
         Cause::UnknownApplication { name, removed }
     }
 
-    /// Every table that an application has had, as far as it is known.
+    /// Returns the id of every table that the catalog associates with an application, including index tables.
     #[must_use]
     pub fn tables_of(&self, name: &str) -> BTreeSet<TableId> {
         let now = self
@@ -487,7 +488,7 @@ impl Catalog {
         named.chain(self.tables_of_indexes(name)).collect()
     }
 
-    /// Whether a table has rows that the version in force does not name, and another one may.
+    /// Returns whether a table is retained for another version, and is not declared by the active one.
     pub(crate) fn keeps_rows(&self, application: &str, table: TableId) -> bool {
         let kept = self.kept_tables.get(application).into_iter().flatten();
         let running = self.running_change(application);
@@ -501,24 +502,25 @@ impl Catalog {
         elsewhere.any(|(_, id)| *id == table) && !now.any(|(_, id)| *id == table)
     }
 
-    /// Whether there is anything that is kept in line with what commands write. Few clusters have that.
+    /// Returns whether any indexes, moves or expiring tables must be maintained on writes. Most clusters have none.
     #[inline]
     pub(crate) fn has_derived(&self) -> bool {
         !self.indexes.is_empty() || !self.moves.is_empty() || !self.expiring.is_empty()
     }
 
-    /// Whether so many voters are a majority.
+    /// Returns whether `voters` voters form a quorum.
     pub(crate) fn is_majority(&self, voters: usize) -> bool {
         voters * 2 > self.voters.len()
     }
 
-    /// What the cluster as a whole has set; none: each node goes by its flags.
+    /// Returns a cluster-wide setting, or `None` if it is unset. Each node then uses its own flags.
     #[must_use]
     pub fn setting(&self, setting: Setting) -> Option<u64> {
         self.cluster.settings.get(&setting).copied()
     }
 
-    /// Streams that exist: those that any version of an application names, and feeds that are on.
+    /// Returns whether a stream exists, because a version declares it, or because it is a built-in stream or an enabled
+    /// feed.
     #[must_use]
     pub fn has_stream(&self, stream: &str) -> bool {
         if stream == AUDIT_STREAM {
@@ -550,7 +552,7 @@ impl Catalog {
         })
     }
 
-    /// The names of the streams that any version of an application names.
+    /// Returns the names of the streams that any application version declares.
     pub fn streams(&self) -> impl Iterator<Item = &str> {
         let versions = self
             .applications
@@ -561,38 +563,38 @@ impl Catalog {
         declared.chain(archived).map(String::as_str)
     }
 
-    /// The first log time at which a change is taken back by itself.
+    /// Returns the earliest log time at which an unconfirmed change is reverted automatically.
     #[must_use]
     pub fn deadline(&self) -> Option<TimeMs> {
         self.guarded.values().filter_map(|guarded| guarded.deadline).min()
     }
 
-    /// Whether a window of a rehearsal is open.
+    /// Returns whether any rehearsal window is open.
     #[must_use]
     pub fn is_rehearsing(&self) -> bool {
         self.rehearsals.values().any(|rehearsal| rehearsal.open.is_some())
     }
 
-    /// What a change's rehearsal must see, if one was asked for.
+    /// Returns a change's rehearsal plan, if it has one.
     #[must_use]
     pub fn rehearsal_plan(&self, change: ChangeId) -> Option<&RehearsalPlan> {
         self.safeguards(change)?.rehearse.as_ref()
     }
 
-    /// What a change does by itself, if anything.
+    /// Returns a change's safeguards, if it has any.
     #[must_use]
     pub fn safeguards(&self, change: ChangeId) -> Option<&Safeguards> {
         Some(&self.guarded.get(&change)?.safeguards)
     }
 
-    /// The change of that application that can be taken back, if it has safeguards.
+    /// Returns the application's revertible change, if that change has safeguards.
     #[must_use]
     pub fn guard_of(&self, application: &str) -> Option<(ChangeId, &Guarded)> {
         let id = self.applications.get(application)?.reversible?;
         Some((id, self.guarded.get(&id)?))
     }
 
-    /// Whether that change goes back where its new version traps.
+    /// Returns whether the change is reverted automatically when its new version traps.
     #[must_use]
     pub fn reverts_on_trap(&self, change: ChangeId) -> bool {
         self.guarded
@@ -600,7 +602,7 @@ impl Catalog {
             .is_some_and(|guarded| guarded.safeguards.revert_on_trap)
     }
 
-    /// The name of a node, or its number.
+    /// Returns a node's name, or its id if the node is not registered.
     #[must_use]
     pub fn node_name(&self, node: NodeId) -> String {
         match self.cluster.nodes.get(&node) {

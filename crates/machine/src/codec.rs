@@ -1,43 +1,43 @@
-//! The binary form of everything this crate puts into the log and into its own rows of the state.
+//! The binary encoding of log entries and of the state machine's system rows.
 //!
-//! Integers are little-endian varints (LEB128), byte strings carry their length in front, lists their count. There is
-//! no self-description: what follows is known from the format's number, which the outermost frame carries. Decoding
-//! never panics and never allocates more than the bytes that are there could fill.
+//! Integers are little-endian varints (LEB128). Byte strings are prefixed with their length, and lists with their item
+//! count. The encoding is not self-describing: the format number in the outermost frame determines the layout. Decoding
+//! never panics, and its allocations are bounded by the length of the input.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-/// Why bytes could not be read.
+/// A decoding error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The bytes end in the middle of something.
+    /// The input ends in the middle of a value.
     #[error("the bytes end after {at}, in the middle of a value")]
     Short {
         /// Position in bytes.
         at: usize,
     },
-    /// A value is not one of those that may stand there.
+    /// A value is not valid at this position.
     #[error("at byte {at}: {what}")]
     Invalid {
         /// Position in bytes.
         at: usize,
-        /// What is wrong.
+        /// A description of the problem.
         what: &'static str,
     },
-    /// An enumeration's number that this binary does not know.
+    /// An enum discriminant is unknown to this binary.
     #[error("at byte {at}: {what} has the number {number}, which this binary does not know")]
     Unknown {
         /// Position in bytes.
         at: usize,
-        /// Name of the enumeration.
+        /// The name of the enum.
         what: &'static str,
-        /// The number found.
+        /// The unknown discriminant.
         number: u64,
     },
 }
 
-/// Reads values one after the other.
+/// A cursor that decodes consecutive values from a byte slice.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
@@ -45,28 +45,28 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// At the start of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Reader { bytes, at: 0 }
     }
 
-    /// Position in bytes.
+    /// Returns the current position in bytes.
     #[must_use]
     pub fn at(&self) -> usize {
         self.at
     }
 
-    /// How many bytes are left.
+    /// Returns the number of unread bytes.
     #[must_use]
     pub fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     ///
     /// # Errors
-    /// [`Error::Short`] when there are fewer.
+    /// Returns [`Error::Short`] if fewer bytes remain.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Error> {
         if count > self.left() {
             return Err(Error::Short { at: self.at });
@@ -76,22 +76,23 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
-    /// [`Error::Short`] at the end.
+    /// Returns [`Error::Short`] at the end of the input.
     pub fn byte(&mut self) -> Result<u8, Error> {
         let byte = *self.bytes.get(self.at).ok_or(Error::Short { at: self.at })?;
         self.at += 1;
         Ok(byte)
     }
 
-    /// An unsigned varint.
+    /// Reads an unsigned varint.
     ///
     /// # Errors
-    /// [`Error::Short`], or [`Error::Invalid`] when it does not fit 64 bits.
+    /// Returns [`Error::Short`] if the input is truncated, or [`Error::Invalid`] if the value does not fit in 64 bits.
     pub fn varint(&mut self) -> Result<u64, Error> {
-        // Most are lengths, versions and counts of one byte: for those the loop is the larger part of the work.
+        // Fast path: most varints are one-byte lengths, versions and counts, for which the loop overhead would
+        // dominate.
         match self.bytes.get(self.at) {
             Some(&byte) if byte < 0x80 => {
                 self.at += 1;
@@ -119,10 +120,11 @@ impl<'a> Reader<'a> {
         Err(self.invalid("an integer is longer than 64 bits"))
     }
 
-    /// A count or length, checked against what is left: each item takes at least one byte.
+    /// Reads a count or a length. Every item occupies at least one byte, so the value cannot exceed the remaining
+    /// input.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when there are not that many bytes.
+    /// Returns [`Error::Invalid`] if the value exceeds the number of unread bytes.
     pub fn count(&mut self) -> Result<usize, Error> {
         let count = self.varint()?;
         match usize::try_from(count) {
@@ -131,19 +133,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A byte string with its length in front.
+    /// Reads a length-prefixed byte string.
     ///
     /// # Errors
-    /// As [`Reader::count`].
+    /// See [`Reader::count`].
     pub fn bytes(&mut self) -> Result<&'a [u8], Error> {
         let count = self.count()?;
         self.take(count)
     }
 
-    /// A UTF-8 string with its length in front.
+    /// Reads a length-prefixed UTF-8 string.
     ///
     /// # Errors
-    /// As [`Reader::count`], and [`Error::Invalid`] when it is not UTF-8.
+    /// Fails like [`Reader::count`], and returns [`Error::Invalid`] if the string is not UTF-8.
     pub fn text(&mut self) -> Result<&'a str, Error> {
         let at = self.at;
         std::str::from_utf8(self.bytes()?).map_err(|_| Error::Invalid {
@@ -152,10 +154,10 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Nothing may be left.
+    /// Checks that the whole input has been read.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when something is.
+    /// Returns [`Error::Invalid`] if there are trailing bytes.
     pub fn end(&self) -> Result<(), Error> {
         match self.left() {
             0 => Ok(()),
@@ -163,13 +165,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An [`Error::Invalid`] here.
+    /// Returns an [`Error::Invalid`] for the current position.
     #[must_use]
     pub fn invalid(&self, what: &'static str) -> Error {
         Error::Invalid { at: self.at, what }
     }
 
-    /// An [`Error::Unknown`] here.
+    /// Returns an [`Error::Unknown`] for the current position.
     #[must_use]
     pub fn unknown(&self, what: &'static str, number: u64) -> Error {
         Error::Unknown {
@@ -189,15 +191,15 @@ pub fn put_varint(mut value: u64, out: &mut Vec<u8>) {
     out.push(value as u8);
 }
 
-/// Appends a byte string with its length in front.
+/// Appends a length-prefixed byte string.
 pub fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     put_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
-/// A value with a binary form.
+/// A type that has a binary encoding.
 pub trait Codec: Sized {
-    /// Appends the value.
+    /// Appends the encoded value to `out`.
     fn encode(&self, out: &mut Vec<u8>);
     /// Reads one value.
     ///
@@ -205,14 +207,14 @@ pub trait Codec: Sized {
     /// See [`Error`].
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error>;
 
-    /// The value alone.
+    /// Encodes the value into a new buffer.
     fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode(&mut out);
         out
     }
 
-    /// A value that fills `bytes`.
+    /// Decodes a value that must occupy all of `bytes`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -343,7 +345,8 @@ impl<K: Codec + Ord> Codec for BTreeSet<K> {
     }
 }
 
-/// Gives a struct a [`Codec`]: its fields in the order named. A new field means a new number of the format around it.
+/// Implements [`Codec`] for a struct by encoding its fields in the listed order. Adding a field requires a new number
+/// for the enclosing format.
 #[macro_export]
 macro_rules! record {
     ($name:ident { $($field:ident),* $(,)? }) => {
@@ -359,8 +362,8 @@ macro_rules! record {
     };
 }
 
-/// Gives an enum whose variants have named fields, or none, a [`Codec`] by explicit numbers, never used again once given up. The
-/// fields follow in the order named.
+/// Implements [`Codec`] for an enum whose variants have named fields or no fields. Each variant is encoded as its
+/// explicit number, followed by its fields in the listed order. The number of a removed variant must never be reused.
 #[macro_export]
 macro_rules! variants {
     ($name:ident { $($number:literal $variant:ident { $($field:ident),* }),* $(,)? }) => {
@@ -383,7 +386,8 @@ macro_rules! variants {
     };
 }
 
-/// Gives an enum without fields a [`Codec`] by explicit numbers, never used again once given up.
+/// Implements [`Codec`] for a fieldless enum, using explicit numbers. The number of a removed variant must never be
+/// reused.
 #[macro_export]
 macro_rules! numbered {
     ($name:ident { $($variant:ident = $number:literal),* $(,)? }) => {

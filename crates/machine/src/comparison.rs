@@ -1,34 +1,36 @@
-//! Digests compared between nodes: an entry marks where, each node says in the log what it had there, and whoever differs
-//! from a majority of the voters knows it.
+//! Comparison of digests between nodes.
+//!
+//! A mark entry selects a log index, and each node reports its digest at that index in another entry. A node can then
+//! detect that it differs from a majority of the voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Index, NodeId, StateDigest, record};
 
-/// What nodes say of their digests as of one entry.
+/// The digests that the nodes have reported for one mark.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Comparison {
-    /// The entry that marks where; zero as long as there was none.
+    /// The index of the mark entry, or zero if there has been no mark yet.
     pub mark: Index,
-    /// What each node had before it.
+    /// Each node's digest just before the mark entry.
     pub found: BTreeMap<NodeId, StateDigest>,
 }
 record!(Comparison { mark, found });
 
-/// A node does not hold what the others hold.
+/// A mismatch between a node's digest and the majority's digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Difference {
-    /// As of which entry.
+    /// The index of the mark entry.
     pub mark: Index,
-    /// What the node has.
+    /// The node's digest.
     pub own: StateDigest,
-    /// What a majority of the voters has.
+    /// The digest of a majority of the voters.
     pub majority: StateDigest,
 }
 
 impl Comparison {
-    /// Whether `node` differs from what more than half of `voters` agree on. Without such a majority nobody can say who is
-    /// wrong.
+    /// Returns the mismatch if `node` differs from a majority of `voters`. Returns `None` if no majority agrees,
+    /// because the correct digest is then unknown.
     #[must_use]
     pub fn difference(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> Option<Difference> {
         let own = *self.found.get(&node)?;
@@ -40,7 +42,7 @@ impl Comparison {
         })
     }
 
-    /// What more than half of `voters` agree on.
+    /// Returns the digest that more than half of `voters` have reported, if any.
     #[must_use]
     pub fn majority(&self, voters: &BTreeSet<NodeId>) -> Option<StateDigest> {
         let mut counts: BTreeMap<(u128, u128), usize> = BTreeMap::new();
@@ -56,8 +58,8 @@ impl Comparison {
         Some(StateDigest { rows, history })
     }
 
-    /// The nodes that do not hold what a majority of `voters` holds; where there is no majority, all that have said what they
-    /// hold, unless it is the same.
+    /// Returns the nodes that differ from a majority of `voters`. If there is no majority, returns all nodes that have
+    /// reported, unless their digests are all equal.
     #[must_use]
     pub fn differing(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let right = self.majority(voters);
@@ -99,7 +101,7 @@ mod tests {
         assert_eq!(check(2, &[(1, 7), (2, 8)], 2), None, "nobody can say");
         assert_eq!(check(1, &[(1, 7)], 1), None);
         assert_eq!(check(5, &[(1, 7), (2, 7), (3, 8), (4, 7), (5, 9)], 5), Some(7));
-        // A learner is compared, and has no say.
+        // A learner is compared with the majority, but does not count towards it.
         assert_eq!(check(3, &[(1, 7), (2, 7), (4, 8)], 4), Some(7));
         assert_eq!(check(3, &[(1, 7), (4, 8), (5, 8), (6, 8)], 1), None);
     }

@@ -1,4 +1,4 @@
-//! Named consumers: where each reader of a stream stands, kept in the log so that any node can tell.
+//! Named consumers. The position of each stream reader is replicated, so any node can return it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use crate::kafka::is_partition;
 use crate::machine::{CONSUMER_PREFIX, SYSTEM_TABLE};
 use crate::{Offset, Row, StateError, StateRead, TimeMs, limits, record};
 
-/// Where one consumer of a stream stands.
+/// The position of a consumer in its stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Consumer {
-    /// The event that it reads next: all before it are done with.
+    /// The offset of the next event to read. All earlier events have been processed.
     pub offset: Offset,
-    /// Log time of its last commit.
+    /// The log time of the last commit.
     pub committed: TimeMs,
 }
 record!(Consumer { offset, committed });
@@ -20,18 +20,18 @@ record!(Consumer { offset, committed });
 /// All consumers of a cluster, as of one index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Consumers {
-    /// Shared, since each commit copies what was shown to the node before.
+    /// The inner maps are shared, because each commit copies the value that was last published to the node.
     by_stream: BTreeMap<Arc<str>, Arc<BTreeMap<String, Consumer>>>,
 }
 
 impl Consumers {
-    /// The consumer of that name of a stream.
+    /// Returns the consumer `name` of `stream`.
     #[must_use]
     pub fn get(&self, stream: &str, name: &str) -> Option<Consumer> {
         self.by_stream.get(stream)?.get(name).copied()
     }
 
-    /// Stream, name and place of each, in order.
+    /// Returns the stream, name and position of every consumer, ordered by stream and name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str, Consumer)> {
         self.by_stream.iter().flat_map(|(stream, consumers)| {
             consumers
@@ -40,14 +40,14 @@ impl Consumers {
         })
     }
 
-    /// Those of one name, each with its stream: the offsets of a group of Kafka's clients.
+    /// Returns the consumers called `name`, each with its stream. These are the offsets of a Kafka consumer group.
     pub fn named(&self, name: &str) -> impl Iterator<Item = (&str, Consumer)> {
         self.by_stream
             .iter()
             .filter_map(move |(stream, consumers)| Some((&**stream, *consumers.get(name)?)))
     }
 
-    /// How many there are, but for those of plain topics.
+    /// Returns the number of consumers, excluding consumers of plain topics.
     #[must_use]
     pub fn count(&self) -> usize {
         self.by_stream.values().map(|consumers| consumers.len()).sum::<usize>() - self.count_of_partitions()
@@ -58,13 +58,13 @@ impl Consumers {
         partitions.map(|(_, consumers)| consumers.len()).sum()
     }
 
-    /// Puts a consumer where it stands now.
+    /// Creates a consumer or replaces its position.
     pub fn insert(&mut self, stream: &str, name: &str, consumer: Consumer) {
         let of_stream = self.by_stream.entry(stream.into()).or_default();
         Arc::make_mut(of_stream).insert(name.to_owned(), consumer);
     }
 
-    /// Lets go of a consumer.
+    /// Removes a consumer, if it exists.
     pub fn remove(&mut self, stream: &str, name: &str) {
         if let Some(of_stream) = self.by_stream.get_mut(stream) {
             Arc::make_mut(of_stream).remove(name);
@@ -75,7 +75,7 @@ impl Consumers {
     }
 }
 
-/// What a commit asks for.
+/// A request to commit a consumer's offset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Commit<'a> {
     pub(crate) stream: &'a str,
@@ -85,10 +85,10 @@ pub(crate) struct Commit<'a> {
     pub(crate) reset: bool,
 }
 
-/// Why it was refused: a stable name, and what to say to people.
+/// A stable error code and a human-readable message.
 pub(crate) type Refusal = (&'static str, String);
 
-/// The consumers with what has changed since they were last saved.
+/// The consumers, and the set of consumers that have changed since the last save.
 #[derive(Debug, Default)]
 pub(crate) struct KeptConsumers {
     shared: Arc<Consumers>,
@@ -100,7 +100,7 @@ impl KeptConsumers {
         &self.shared
     }
 
-    /// Moves a consumer, or makes it, at the log time `now`. The stream's `start` and `end` bound where it may stand.
+    /// Moves or creates a consumer at log time `now`. The new offset must be between the stream's `start` and `end`.
     pub(crate) fn commit(
         &mut self,
         commit: &Commit<'_>,
@@ -112,7 +112,7 @@ impl KeptConsumers {
             stream, name, offset, ..
         } = *commit;
         let known = self.shared.get(stream, name);
-        // A group of Kafka's clients makes its own, under names of its own.
+        // Only a Kafka consumer group creates consumers of a partition, and it uses its own names.
         if known.is_none() && is_partition(stream) {
             return Err(unknown_consumer(stream, name));
         }
@@ -123,7 +123,7 @@ impl KeptConsumers {
             );
             return Err(("consumer_invalid", reason));
         }
-        // A commit that is sent twice is found done, whatever it expected before.
+        // A retried commit finds the consumer at its offset already, and succeeds regardless of `expected`.
         if known.is_none_or(|known| known.offset != offset) {
             check_move(commit, known.map(|known| known.offset), start, end)?;
         }
@@ -141,13 +141,14 @@ impl KeptConsumers {
         Ok(())
     }
 
-    /// Puts a consumer anywhere: where it stood in another cluster, or where its group says.
+    /// Sets a consumer's position without validation. The position comes from another cluster or from a Kafka consumer
+    /// group.
     pub(crate) fn put(&mut self, stream: &str, name: &str, consumer: Consumer) {
         Arc::make_mut(&mut self.shared).insert(stream, name, consumer);
         self.dirty.insert((stream.to_owned(), name.to_owned()));
     }
 
-    /// Forgets a consumer.
+    /// Removes a consumer. Fails if the consumer does not exist.
     pub(crate) fn remove(&mut self, stream: &str, name: &str) -> Result<(), Refusal> {
         if self.shared.get(stream, name).is_none() {
             return Err(unknown_consumer(stream, name));
@@ -157,7 +158,7 @@ impl KeptConsumers {
         Ok(())
     }
 
-    /// Forgets all consumers of a stream.
+    /// Removes all consumers of a stream.
     pub(crate) fn remove_all(&mut self, stream: &str) {
         let gone = Arc::make_mut(&mut self.shared)
             .by_stream
@@ -167,7 +168,8 @@ impl KeptConsumers {
             .extend(gone.keys().map(|name| (stream.to_owned(), name.clone())));
     }
 
-    /// The rows that have changed since they were last taken, by key: none for a consumer that is gone.
+    /// Returns the keys and values of the rows that have changed since the last call. The value of a removed consumer
+    /// is `None`.
     pub(crate) fn take_dirty(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         use crate::codec::Codec;
         std::mem::take(&mut self.dirty)
@@ -179,7 +181,7 @@ impl KeptConsumers {
             .collect()
     }
 
-    /// Reads all rows back.
+    /// Loads all consumers from the system table.
     pub(crate) fn load(rows: &dyn StateRead) -> Result<KeptConsumers, StateError> {
         let mut consumers = Consumers::default();
         let mut failed = None;
@@ -243,7 +245,7 @@ fn check_move(commit: &Commit<'_>, known: Option<Offset>, start: Offset, end: Of
     }
 }
 
-/// A stream's name holds no slash, so no two consumers have one key.
+/// Returns the row key of a consumer. Stream names contain no slash, so keys are unique.
 fn key_of(stream: &str, name: &str) -> Vec<u8> {
     [CONSUMER_PREFIX, stream.as_bytes(), b"/", name.as_bytes()].concat()
 }
@@ -324,7 +326,7 @@ mod tests {
         assert_eq!(commit(&mut consumers, 8, None, false), Ok(()));
         assert_eq!(commit(&mut consumers, 10, Some(8), false), Ok(()));
         assert_eq!(commit(&mut consumers, 12, Some(8), false), Err("consumer_moved"));
-        // The same commit again, because its first answer was lost, is no move of somebody else.
+        // A retry after a lost response must not be mistaken for a concurrent commit.
         assert_eq!(commit(&mut consumers, 10, Some(8), false), Ok(()));
     }
 

@@ -1,4 +1,4 @@
-//! Digests that show whether two nodes hold the same.
+//! Digests that show whether two nodes have the same state.
 
 use std::fmt;
 
@@ -6,30 +6,30 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{Row, TableId, record};
 
-/// What a node has come to, in two numbers: equal on every node at an equal index.
+/// A checksum of a node's state. It is equal on every node at the same index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StateDigest {
-    /// Sum of the hashes of all rows: the same however they came to be there.
+    /// The sum of the hashes of all rows. It does not depend on the order of the writes.
     pub rows: u128,
-    /// Chain over every reply and event so far.
+    /// A hash chain over every reply and event so far.
     pub history: u128,
 }
 record!(StateDigest { rows, history });
 
-/// What one row counts for in the digest of all rows.
+/// One row's contribution to the digest of all rows.
 ///
-/// Whoever keeps a row in memory keeps this beside it: when the row is replaced, its document need not be read again.
+/// A row cache stores the hash next to the row, so that replacing the row does not require reading its document again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowHash([u8; 16]);
 
 impl RowHash {
-    /// Of the row that lies there.
+    /// Computes the hash of `row`, stored under `key` in `table`.
     #[must_use]
     pub fn of(table: TableId, key: &[u8], row: &Row) -> RowHash {
         RowHash(hash(table, key, row).to_ne_bytes())
     }
 
-    /// The hash as a number, as it is summed up.
+    /// Returns the hash as the number that is added to the digest.
     #[must_use]
     pub fn number(self) -> u128 {
         u128::from_ne_bytes(self.0)
@@ -37,17 +37,17 @@ impl RowHash {
 }
 
 impl StateDigest {
-    /// A row is there now.
+    /// Adds a row to the digest.
     pub fn add(&mut self, row: RowHash) {
         self.rows = self.rows.wrapping_add(row.number());
     }
 
-    /// A row is there no more.
+    /// Removes a row from the digest.
     pub fn remove(&mut self, row: RowHash) {
         self.rows = self.rows.wrapping_sub(row.number());
     }
 
-    /// Something happened, after all that happened before.
+    /// Appends `bytes` to the history hash chain.
     pub fn chain(&mut self, bytes: &[u8]) {
         let before = self.history.to_le_bytes();
         let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
@@ -57,10 +57,11 @@ impl StateDigest {
     }
 }
 
-/// Rows up to this size are put together without an allocation.
+/// Rows up to this size are hashed without an allocation.
 const SMALL_ROW_BYTES: usize = 512;
 
-/// Lengths stand in front, so that no two rows have the same bytes.
+/// The offset of the key in the hashed bytes. The table id and the key length come first, so that the encoding is
+/// unambiguous.
 const KEY_AT: usize = 8;
 const SHAPE_BYTES: usize = size_of_val(&crate::Shape(0).0);
 
@@ -92,7 +93,7 @@ impl fmt::Display for StateDigest {
 }
 
 impl StateDigest {
-    /// The digest that is written so; none when it is no digest.
+    /// Parses the `Display` form of a digest. Returns `None` if `text` is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<StateDigest> {
         let (rows, history) = text.split_once('-')?;
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
     use crate::Shape;
 
-    /// The hash is part of what nodes compare: it is that of the parts one after the other, in every release.
+    /// Nodes compare row hashes, so every release must hash the same concatenation of fields.
     #[test]
     fn a_row_of_any_size_has_the_hash_of_its_parts() {
         for (key, document) in [(1, 0), (16, 1), (16, 486), (16, 487), (498, 0), (499, 0), (700, 3000)] {

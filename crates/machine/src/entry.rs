@@ -1,4 +1,4 @@
-//! What stands in the log. Each entry is one byte of format, the kind's number, and the kind's body.
+//! Log entries. An encoded entry consists of a format byte, the number of its kind, a timestamp and a body.
 
 mod callers;
 mod kinds;
@@ -24,15 +24,15 @@ pub(crate) use packed::Head;
 pub use packed::{PackedRequests, RequestView, pack};
 pub use streams::{CommitConsumer, PinConsumer, RemoveConsumer, TrimStreams};
 
-/// The format of the entries that this binary writes. It reads this one and, for ever, all before it.
+/// The entry format that this binary writes. Every release must be able to read all earlier formats.
 pub const ENTRY_FORMAT: u8 = 1;
 
 /// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The leader's stamp.
+    /// The timestamp that the leader assigned.
     pub time: TimeMs,
-    /// What is to be done.
+    /// The operation to apply.
     pub body: Body,
 }
 
@@ -41,9 +41,9 @@ pub struct Entry {
 pub struct Genesis {
     /// The cluster's id.
     pub cluster: ClusterId,
-    /// The level it begins at.
+    /// The cluster's initial level.
     pub level: Level,
-    /// The node that founds it: node 1.
+    /// The founding node, which becomes node 1.
     pub founder: RegisterNode,
 }
 record!(Genesis {
@@ -52,14 +52,13 @@ record!(Genesis {
     founder
 });
 
-/// Who asks, so that a repeat is known as one.
+/// Identifies a request within its session, so that a retry can be detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
-    /// The session.
     pub session: SessionId,
-    /// The request's position in it.
+    /// The request's sequence number within the session.
     pub sequence: Sequence,
-    /// The client has the replies to all sequences below this one and will never ask for them again.
+    /// The client has received the replies to all sequence numbers below this one, and will not retry those requests.
     pub settled: Sequence,
 }
 record!(Claim {
@@ -68,12 +67,12 @@ record!(Claim {
     settled
 });
 
-/// A client's command on its way into the log.
+/// A client's command, as it is submitted to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// Who asks; none: whoever it is has shown no credentials.
+    /// The authenticated client, or `None` if the client presented no credentials.
     pub caller: Option<Arc<Caller>>,
-    /// Without one, the request is never sent again by anybody.
+    /// The idempotency key. A request without a key is never retried.
     pub claim: Option<Claim>,
     /// The application's name.
     pub application: String,
@@ -81,11 +80,12 @@ pub struct Request {
     pub command: String,
     /// Version of the command's payload.
     pub version: u16,
-    /// The payload, as the application reads it (JSON for those written with the sdk).
+    /// The payload that is passed to the application. Applications written with the SDK use JSON.
     pub payload: Bytes,
 }
 
-/// As it stands in an entry, where whoever asks stands behind all of them ([`RequestsBy`]).
+/// The encoding of a request within an entry. It omits the caller, because [`RequestsBy`] encodes the callers after all
+/// requests.
 impl Codec for Request {
     fn encode(&self, out: &mut Vec<u8>) {
         self.claim.encode(out);
@@ -107,10 +107,10 @@ impl Codec for Request {
 }
 
 impl Request {
-    /// Whether the log takes a request of this size.
+    /// Checks the request against the size limits of the log.
     ///
     /// # Errors
-    /// What is too large, for people.
+    /// Returns a human-readable message that names the oversized field.
     pub fn check_size(&self) -> Result<(), String> {
         let sizes = [
             ("application's name", self.application.len(), limits::NAME_BYTES_MAX),
@@ -123,7 +123,7 @@ impl Request {
         }
     }
 
-    /// Bytes that the request takes in an entry, at most.
+    /// Returns an upper bound for the request's encoded size in an entry.
     #[must_use]
     pub fn encoded_bytes_max(&self) -> usize {
         let caller = self.caller.as_ref().map_or(0, |caller| caller.bytes());
@@ -131,16 +131,15 @@ impl Request {
     }
 }
 
-/// A piece of a module, at a position in its bytes.
+/// A chunk of a module upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ModuleChunk {
     /// Digest of the whole module.
     pub module: Digest,
-    /// Bytes of the whole module.
+    /// The size of the whole module in bytes.
     pub bytes_total: u64,
-    /// Where this piece begins; pieces come in order, and one that is there already changes nothing.
+    /// The byte offset of this chunk. Chunks must arrive in order, and a duplicate chunk has no effect.
     pub at: u64,
-    /// The piece.
     pub bytes: Bytes,
 }
 record!(ModuleChunk {
@@ -150,17 +149,17 @@ record!(ModuleChunk {
     bytes
 });
 
-/// Where a version's code comes from.
+/// The source of a version's code.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Code {
-    /// 1: a WASM module that came through the log.
+    /// A WebAssembly module that was uploaded through the log. Encoded as 1.
     Wasm {
-        /// Digest of the module as its author gave it.
+        /// The digest of the module as uploaded, before instrumentation.
         module: Digest,
-        /// The meter it is instrumented with.
+        /// The fuel meter with which the module is instrumented.
         meter: MeterNumber,
     },
-    /// 2: linked into the binary under the application's name and version.
+    /// Code that is linked into the binary under the application's name and version. Encoded as 2.
     Native,
 }
 
@@ -190,11 +189,11 @@ impl Codec for Code {
 /// Plans a change of kind `application`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanApplication {
-    /// What the version is.
+    /// The manifest of the new version.
     pub manifest: Manifest,
-    /// Where its code is.
+    /// The code of the new version.
     pub code: Code,
-    /// Finalize by itself once switched.
+    /// Whether to finalize the change automatically after the switch.
     pub finalize: bool,
 }
 record!(PlanApplication {
@@ -206,43 +205,40 @@ record!(PlanApplication {
 /// Plans a change of kind `application` with safeguards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanGuarded {
-    /// The change.
     pub plan: PlanApplication,
-    /// What it does by itself.
+    /// The checks and automatic actions of the change.
     pub safeguards: Safeguards,
 }
 record!(PlanGuarded { plan, safeguards });
 
-/// Takes an application out of service; its data stays.
+/// Takes an application out of service, but retains its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveApplication {
-    /// Which.
     pub application: String,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason: String,
 }
 record!(RemoveApplication { application, reason });
 
-/// Deletes some of the rows of a removed application, and with the last of them the application.
+/// Deletes a batch of a removed application's rows. The last batch also deletes the application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PurgeApplication {
-    /// Which.
     pub application: String,
 }
 record!(PurgeApplication { application });
 
-/// What a node found when it made a version ready to run.
+/// The result of a node's attempt to prepare a version for execution.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Readiness {
-    /// 1: it can run it. The digest is that of the instrumented module (of the name and version for native code), and
-    /// must be the same on every node.
+    /// The node can run the version. Encoded as 1.
     Ready {
-        /// What will run.
+        /// The digest of the instrumented module, or of the name and version for native code. It must be equal on every
+        /// node.
         instrumented: Digest,
     },
-    /// 2: it cannot, and says why.
+    /// The node cannot run the version. Encoded as 2.
     Failed {
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
 }
@@ -273,14 +269,12 @@ impl Codec for Readiness {
     }
 }
 
-/// A node reports on a change.
+/// A node's readiness report for a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeReady {
-    /// Who.
+    /// The reporting node.
     pub node: NodeId,
-    /// On what.
     pub change: ChangeId,
-    /// What it found.
     pub readiness: Readiness,
 }
 record!(NodeReady {
@@ -292,49 +286,46 @@ record!(NodeReady {
 /// A step of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// The new version answers from the next entry on.
+    /// Activates the new version, starting with the next entry.
     Switch,
-    /// No way back from here; the old version is let go.
+    /// Makes the change permanent, and allows the old version to be retired.
     Finalize,
-    /// The old version answers again from the next entry on.
+    /// Reactivates the old version, starting with the next entry.
     Revert,
-    /// Given up before the switch.
+    /// Cancels the change before its switch.
     Abort,
-    /// It stays switched beyond its deadline; the way back stays open.
+    /// Prevents the automatic revert at the deadline. The change can still be reverted manually.
     Confirm,
-    /// What its rehearsal found is as it should be: it may switch.
+    /// Accepts the results of the rehearsal, so that the change may switch.
     Approve,
 }
 crate::numbered!(Step { Switch = 1, Finalize = 2, Revert = 3, Abort = 4, Confirm = 5, Approve = 6 });
 
-/// Asks for a step; whether it may be taken is decided in apply.
+/// Requests a step of a change. Apply decides whether the step is allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeStep {
-    /// Of which change.
     pub change: ChangeId,
-    /// Which step.
     pub step: Step,
-    /// For people: who or what asked.
+    /// A human-readable description of who or what requested the step.
     pub reason: String,
 }
 record!(ChangeStep { change, step, reason });
 
-/// Lets a change go on without voters that cannot be reached.
+/// Lets a change proceed without voters that are unreachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GoOnWithout {
-    /// Which change.
     pub change: ChangeId,
-    /// The voters that it waits for no longer.
+    /// The voters that the change no longer waits for.
     pub nodes: BTreeSet<NodeId>,
 }
 record!(GoOnWithout { change, nodes });
 
-/// Raises the level without some members.
+/// Raises the level even though some members may not support it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaiseWithout {
-    /// The level.
+    /// The new level.
     pub level: Level,
-    /// Members that need not know it.
+    /// The members that do not have to support the level.
     pub without: BTreeSet<NodeId>,
 }
 record!(RaiseWithout { level, without });
@@ -342,17 +333,18 @@ record!(RaiseWithout { level, without });
 /// A node's name and addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterNode {
-    /// Drawn by the node when its data directory was made, so that asking twice gives the same id.
+    /// A random number that the node generated when it created its data directory. It makes registration idempotent: a
+    /// retry returns the same id.
     pub nonce: u64,
-    /// For people.
+    /// A human-readable name.
     pub name: String,
     /// `HOST:PORT` of the peer protocol.
     pub peer_address: String,
     /// `HOST:PORT` of HTTP and the client protocol.
     pub http_address: String,
-    /// The highest level that its binary knows.
+    /// The highest level that the node's binary supports.
     pub level_max: Level,
-    /// For people: the binary's version.
+    /// The binary's version, for display only.
     pub binary: String,
 }
 record!(RegisterNode {
@@ -367,19 +359,18 @@ record!(RegisterNode {
 /// Runs the timers that are due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunTimers {
-    /// When the first of them was, for people.
+    /// The due time of the earliest timer, for display only.
     pub due: TimeMs,
 }
 record!(RunTimers { due });
 
-/// What a node's digest was before a mark.
+/// Reports a node's digest just before a mark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReportDigest {
-    /// Who.
+    /// The reporting node.
     pub node: NodeId,
-    /// The entry that marks where.
+    /// The index of the mark entry.
     pub mark: Index,
-    /// What it had.
     pub digest: StateDigest,
 }
 record!(ReportDigest { node, mark, digest });

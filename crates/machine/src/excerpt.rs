@@ -1,6 +1,6 @@
-//! As much of a long text as is kept.
+//! Truncation of long strings.
 
-/// A text in `bytes_max` bytes: a longer one keeps its beginning and its end, and says between them how much is left out.
+/// Shortens `text` to `bytes_max` bytes by replacing its middle with a marker that states how many bytes were omitted.
 #[must_use]
 pub fn both_ends(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
@@ -14,7 +14,7 @@ pub fn both_ends(text: &str, bytes_max: usize) -> String {
     format!("{} [… {} bytes …] {}", &text[..start], end - start, &text[end..])
 }
 
-/// Bytes of the mark, whatever number it says.
+/// The maximum length of the omission marker.
 const MARK_BYTES_MAX: usize = " [… 18446744073709551615 bytes …] ".len();
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Why commands fail: data, which replies, the state of sessions and the records of changes hold. Whoever shows it writes the sentence
-//! (`words.rs`), so that a better word makes no two nodes differ.
+//! Command failures as structured data, which is stored in replies, sessions and change records. The message is
+//! formatted only for display (`words.rs`), so rewording a message cannot make nodes diverge.
 //!
-//! Nodes of level 1 compare the sentences, and keep them. There a failure is put into words before anything holds it
-//! ([`Failure::kept`]).
+//! At level 1, nodes store and compare the messages themselves. At that level, a failure is converted to its message
+//! before it is stored ([`Failure::kept`]).
 
 mod words;
 
@@ -14,29 +14,28 @@ use crate::{
     numbered, record, variants,
 };
 
-/// Why a command failed, the same on every node.
+/// The reason why a command failed. It is identical on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// In words alone, as level 1 keeps it.
+    /// A formatted message, which is the form that level 1 stores.
     Told {
-        /// The kind.
         code: FailureCode,
-        /// For people.
+        /// The human-readable message.
         text: String,
     },
-    /// As data. Boxed, because every call of the host may give one, and next to none does.
+    /// A structured cause. It is boxed because every host call can return a failure, but almost none does.
     Known(Box<Cause>),
 }
 
 impl Failure {
-    /// A failure of that kind, in words.
+    /// Creates a failure from a code and a message.
     #[must_use]
     pub fn new(code: FailureCode, text: impl Into<String>) -> Self {
         let text = text.into();
         Failure::Told { code, text }
     }
 
-    /// Its kind.
+    /// Returns the failure's code.
     #[must_use]
     pub fn code(&self) -> FailureCode {
         match self {
@@ -45,7 +44,8 @@ impl Failure {
         }
     }
 
-    /// As the cluster's level has it kept: up to the one from which nodes compare codes alone, in words.
+    /// Converts the failure to the form that the cluster's level stores. Below the level at which nodes compare only
+    /// codes, that form is the formatted message.
     #[must_use]
     pub(crate) fn kept(self, catalog: &Catalog) -> Failure {
         match catalog.has(Feature::WordlessDigests) {
@@ -54,7 +54,7 @@ impl Failure {
         }
     }
 
-    /// The same with no text longer than that.
+    /// Truncates the failure's free-form message, if it has one, to `bytes_max` bytes.
     #[must_use]
     pub(crate) fn shortened(mut self, bytes_max: usize) -> Failure {
         let text = match &mut self {
@@ -91,7 +91,7 @@ impl From<Cause> for Failure {
     }
 }
 
-/// In the place of a kind's number: data follows.
+/// The value that is encoded instead of a failure code when a structured cause follows.
 const KNOWN: u64 = 0;
 
 impl Codec for Failure {
@@ -119,36 +119,37 @@ impl Codec for Failure {
     }
 }
 
-/// Kinds of failure, with their numbers in the log and on the wire.
+/// The kinds of failure. Their numbers appear in the log and on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureCode {
-    /// No application of that name is in force.
+    /// No application of that name is active.
     UnknownApplication,
-    /// The version in force does not name the command.
+    /// The active version does not declare the command.
     UnknownCommand,
-    /// The version in force does not take that version of the command.
+    /// The active version does not accept that version of the command.
     UnknownCommandVersion,
     /// The application trapped.
     Trapped,
-    /// The application used up its fuel.
+    /// The application ran out of fuel.
     FuelExhausted,
-    /// The application's calls went too deep.
+    /// The application exceeded the call depth limit.
     DepthExhausted,
-    /// The application asked the host for what it may not: an unknown table or stream, a key or document past its limit.
+    /// The application made an invalid host call, for example with an unknown table or stream, or with an oversized key
+    /// or document.
     Misuse,
-    /// Writes, events or reply past their limits.
+    /// The writes, the events or the reply exceeded a size limit.
     TooLarge,
-    /// A document could not be brought into the shape that was asked for.
+    /// A document could not be converted to the requested shape.
     MigrationFailed,
-    /// The program failed at the command's entry, and the operators had it passed by.
+    /// The server failed to apply the command's entry, and an operator skipped the entry.
     EntrySkipped,
-    /// The program that brings the command into a version that is taken failed on its payload.
+    /// The upcast to an accepted command version failed on the payload.
     CastFailed,
-    /// The session has answered another command under that sequence.
+    /// The session has already used the sequence number for a different command.
     SequenceReused,
-    /// The application comes from another cluster, which serves it.
+    /// The application is being migrated from another cluster, which still serves it.
     ServedElsewhere,
-    /// Whoever asks has no right to it.
+    /// The caller lacks the required permission.
     PermissionDenied,
 }
 numbered!(FailureCode {
@@ -169,7 +170,7 @@ numbered!(FailureCode {
 });
 
 impl FailureCode {
-    /// The stable name in the public API.
+    /// Returns the code's stable name in the public API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -191,123 +192,93 @@ impl FailureCode {
     }
 }
 
-/// What went wrong.
+/// The structured cause of a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
     /// No application of that name is in service.
     UnknownApplication {
-        /// The name.
+        /// The requested application name.
         name: String,
-        /// It was, until then.
+        /// The record of the removal, if the application has been removed.
         removed: Option<Removed>,
     },
-    /// The version in force has no such command.
+    /// The active version has no such command.
     UnknownCommand {
-        /// The application.
         application: String,
-        /// Its version.
+        /// The application's active version.
         version: Version,
-        /// What was asked for.
+        /// The requested command.
         command: String,
-        /// The commands that there are.
+        /// The commands that the version accepts.
         taken: Vec<String>,
     },
-    /// It has the command, but not in that version.
+    /// The active version has the command, but does not accept the requested version of it.
     UnknownCommandVersion {
-        /// The application.
         application: String,
-        /// Its version.
+        /// The application's active version.
         version: Version,
-        /// The command.
         command: String,
-        /// The version that was asked for.
+        /// The requested version of the command.
         asked: u16,
-        /// The versions that there are.
+        /// The accepted versions of the command.
         taken: Vec<u16>,
     },
-    /// The session has used the sequence for another command.
-    SequenceReused {
-        /// Which session.
-        session: SessionId,
-        /// Which sequence.
-        sequence: Sequence,
-    },
-    /// A payload could not be brought into a version that is taken.
-    Upcast {
-        /// Which, and why.
-        failed: FailedUpcast,
-    },
+    /// The session has already used the sequence number for a different command.
+    SequenceReused { session: SessionId, sequence: Sequence },
+    /// A payload could not be upcast to an accepted version.
+    Upcast { failed: FailedUpcast },
     /// The application trapped.
     Trapped {
-        /// In its own words.
+        /// The application's own message, if it provided one.
         why: Option<String>,
     },
-    /// It used up its fuel.
+    /// The application ran out of fuel.
     OutOfFuel,
-    /// Its calls went too deep.
+    /// The application exceeded the call depth limit.
     TooDeep,
-    /// The entry was passed by.
+    /// An operator skipped the entry.
     Skipped {
-        /// Which.
+        /// The index of the skipped entry.
         index: Index,
-        /// The entry that decided it.
+        /// The index of the entry that ordered the skip.
         by: Index,
-        /// Why, in the words of whoever asked for it.
+        /// The reason that the operator gave.
         reason: String,
     },
-    /// The application's manifest names no such table.
-    UnnamedTable {
-        /// Its name.
-        name: String,
-    },
-    /// It names no such stream.
-    UnnamedStream {
-        /// Its name.
-        name: String,
-    },
-    /// A query was to write.
+    /// The application's manifest does not declare the table.
+    UnnamedTable { name: String },
+    /// The application's manifest does not declare the stream.
+    UnnamedStream { name: String },
+    /// A query tried to write a row or emit an event.
     WritingQuery,
-    /// What must be pure asked the host for something.
+    /// A function that must be pure (`migrate` or `transform`) made a host call.
     Impure,
-    /// A row could not be brought into a shape.
-    Unconverted {
-        /// Which, and why.
-        row: UnconvertedRow,
-    },
-    /// A row could not be carried from one table to another.
-    Unmoved {
-        /// Which, and why.
-        row: UnmovedRow,
-    },
-    /// Something is past its limit.
-    TooLarge {
-        /// What.
-        what: Oversize,
-    },
-    /// A module did to the host what it may not.
-    Misdeed {
-        /// What.
-        done: Misdeed,
-    },
-    /// What is wanted of an index cannot be understood.
+    /// A row could not be converted to the requested shape.
+    Unconverted { row: UnconvertedRow },
+    /// A row could not be moved to another table.
+    Unmoved { row: UnmovedRow },
+    /// A size limit was exceeded.
+    TooLarge { what: Oversize },
+    /// A module made an invalid host call.
+    Misdeed { done: Misdeed },
+    /// The bounds of an index scan are malformed.
     UnreadBounds {
-        /// Which, as `TABLE/INDEX`.
+        /// The index, as `TABLE/INDEX`.
         index: String,
     },
-    /// What the application gave is no timer.
+    /// The application passed a malformed timer.
     UnreadTimer,
-    /// The application's rows come from another cluster, which serves it.
+    /// The application is being migrated from another cluster, which still serves it.
     Arriving {
-        /// The application.
         application: String,
-        /// By which change.
+        /// The change that performs the migration.
         change: ChangeId,
     },
-    /// Whoever asks has no right to it.
+    /// The caller lacks the required permission.
     Denied {
-        /// Who.
+        /// The principal's name.
         name: String,
-        /// To what.
+        /// A description of the denied action.
         wish: String,
     },
 }
@@ -336,7 +307,7 @@ variants!(Cause {
 });
 
 impl Cause {
-    /// The kind of failure that it is.
+    /// Returns the failure code for this cause.
     #[must_use]
     pub fn code(&self) -> FailureCode {
         match self {
@@ -391,20 +362,19 @@ impl Cause {
     }
 }
 
-/// A program that was to bring a command's payload from one version into another, and did not. Texts are excerpts.
+/// A failed attempt to upcast a command's payload to another version. The strings may be truncated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedUpcast {
-    /// The command.
     pub command: String,
-    /// The version that came.
+    /// The version of the received payload.
     pub from: u16,
-    /// The one to come to.
+    /// The target version.
     pub to: u16,
-    /// What came.
+    /// The received payload.
     pub payload: String,
-    /// Why there is nothing.
+    /// The reason why the program produced no result.
     pub why: NoDocument,
-    /// What was to do it.
+    /// The source of the upcast program.
     pub program: String,
 }
 record!(FailedUpcast {
@@ -416,18 +386,15 @@ record!(FailedUpcast {
     program
 });
 
-/// A row that could not be brought into a shape.
+/// A row that could not be converted to another shape.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnconvertedRow {
-    /// Its table.
     pub table: String,
-    /// Its key.
     pub key: Bytes,
-    /// The shape that it has.
+    /// The shape in which the row is stored.
     pub from: Shape,
-    /// The shape that was asked for.
+    /// The requested shape.
     pub to: Shape,
-    /// Why not.
     pub why: NoRow,
 }
 record!(UnconvertedRow {
@@ -438,45 +405,31 @@ record!(UnconvertedRow {
     why
 });
 
-/// A row that could not be carried from one table to another.
+/// A row that could not be moved to another table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmovedRow {
-    /// Its table.
+    /// The source table.
     pub from: String,
-    /// The other.
+    /// The target table.
     pub to: String,
-    /// Its key.
     pub key: Bytes,
-    /// Why not.
     pub why: NoDocument,
 }
 record!(UnmovedRow { from, to, key, why });
 
-/// What is past its limit, and how large it is.
+/// A value that exceeds its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Oversize {
-    /// A key, which may not be empty either.
-    Key {
-        /// So long.
-        bytes: u64,
-    },
+    /// A key that is too long or empty.
+    Key { bytes: u64 },
     /// A document.
-    Document {
-        /// So large.
-        bytes: u64,
-    },
+    Document { bytes: u64 },
     /// An event.
-    Event {
-        /// So large.
-        bytes: u64,
-    },
-    /// All that one command writes and emits.
+    Event { bytes: u64 },
+    /// The total writes and events of one command.
     Effects,
-    /// The application's answer.
-    Answer {
-        /// So large.
-        bytes: u64,
-    },
+    /// The application's reply.
+    Answer { bytes: u64 },
 }
 variants!(Oversize {
     1 Key { bytes },
@@ -487,36 +440,30 @@ variants!(Oversize {
 });
 
 impl Oversize {
-    /// As a failure of a call.
+    /// Converts this value to a [`Failure`].
     #[must_use]
     pub fn failure(self) -> Failure {
         Cause::TooLarge { what: self }.into()
     }
 }
 
-/// Why a program gave no document.
+/// The reason why a transform program produced no document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoDocument {
-    /// In its own words, or those of whoever ran it.
-    Said {
-        /// For people.
-        text: String,
-    },
-    /// There is nobody to run it.
+    /// An error message from the program or from its interpreter.
+    Said { text: String },
+    /// The application that runs transform programs is not installed.
     NoTransform {
-        /// The application that would.
+        /// The name of the missing application.
         application: String,
     },
-    /// What came of it is too large.
-    TooLarge {
-        /// So large.
-        bytes: u64,
-    },
-    /// It used up its fuel.
+    /// The result is too large.
+    TooLarge { bytes: u64 },
+    /// The program ran out of fuel.
     OutOfFuel,
-    /// Its calls went too deep.
+    /// The program exceeded the call depth limit.
     TooDeep,
-    /// It trapped.
+    /// The program trapped.
     Trapped,
 }
 variants!(NoDocument {
@@ -528,23 +475,17 @@ variants!(NoDocument {
     6 Trapped {},
 });
 
-/// Why a row could not be brought into a shape.
+/// The reason why a row could not be converted to another shape.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoRow {
-    /// In the application's words.
-    Said {
-        /// For people.
-        text: String,
-    },
-    /// No version at hand converts between the two.
+    /// An error message from the application.
+    Said { text: String },
+    /// No available version converts between the two shapes.
     NoConverter,
-    /// What came of it is too large.
+    /// The result is too large.
     TooLarge,
-    /// A version trapped on it.
-    Trapped {
-        /// Which.
-        version: Version,
-    },
+    /// A version trapped while converting the row.
+    Trapped { version: Version },
 }
 variants!(NoRow {
     1 Said { text },
@@ -553,26 +494,26 @@ variants!(NoRow {
     4 Trapped { version },
 });
 
-/// What a module did to the host that it may not.
+/// An invalid host call by a module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Misdeed {
-    /// It gave a name that is no text.
+    /// The module passed a name that is not UTF-8.
     NotText {
-        /// Of what.
+        /// The invalid argument.
         what: Given,
     },
-    /// It gave a place that is not in its memory.
+    /// The module passed a range that is outside its memory.
     Outside {
-        /// What is to lie there.
+        /// The invalid argument.
         what: Given,
-        /// Where that begins.
+        /// The start of the range.
         pointer: u32,
-        /// How long it is.
+        /// The length of the range in bytes.
         length: u64,
-        /// How long the memory is.
+        /// The size of the module's memory in bytes.
         memory: u64,
     },
-    /// It asked when it may not ask.
+    /// The module called the host from its start function, `abi_version` or `buffer`.
     TooEarly,
 }
 variants!(Misdeed {
@@ -581,7 +522,7 @@ variants!(Misdeed {
     3 TooEarly {},
 });
 
-/// What a module gives the host, or the place that it has for an answer.
+/// An argument of a host call: either an input or an output buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Given {
     /// A table's name.
@@ -596,13 +537,13 @@ pub enum Given {
     EventKey,
     /// An event's value.
     EventValue,
-    /// Where a scan begins.
+    /// The start bound of a scan.
     ScanStart,
-    /// Where it ends.
+    /// The end bound of a scan.
     ScanEnd,
-    /// Room for a document.
+    /// The output buffer for a document.
     DocumentPlace,
-    /// Room for rows.
+    /// The output buffer for rows.
     RowsPlace,
 }
 numbered!(Given {

@@ -1,7 +1,8 @@
-//! Feeds: every change of a table's rows in the order of the log, for whoever follows them.
+//! Feeds: every change to a table's rows, in log order.
 //!
-//! A feed is a stream that only the host writes, `APPLICATION.TABLE.changes`: so it is kept, trimmed, copied and replayed as any other.
-//! It is on from the entry on that switches it on, which the first who follows the table asks for.
+//! A feed is a stream named `APPLICATION.TABLE.changes` that only the host writes. It is retained, trimmed, copied and
+//! replayed like any other stream. The first client that follows a table enables its feed with an entry, and the feed
+//! records the changes after that entry.
 
 use std::collections::BTreeMap;
 
@@ -13,31 +14,31 @@ use crate::machine::Machine;
 use crate::refusal::refused;
 use crate::{Catalog, Decision, Index, Offset, Shape, StateError, StateRead, TableId, record};
 
-/// Feeds of an application that are on, by table.
+/// The enabled feeds of an application, by table.
 pub type Feeds = BTreeMap<TableId, Feed>;
 
-/// A feed that is on.
+/// An enabled feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Feed {
     /// The table's name.
     pub table: String,
-    /// The entry that switched it on: it has all changes of later ones.
+    /// The index of the entry that enabled the feed. The feed contains the changes of all later entries.
     pub since: Index,
 }
 record!(Feed { table, since });
 
-/// The value of an event of a feed; its key is the row's.
+/// The value of a feed event. The event's key is the row's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowChange {
-    /// The entry.
+    /// The index of the entry that changed the row.
     pub index: Index,
-    /// The command's place in it.
+    /// The position of the command within the entry.
     pub place: u64,
-    /// The command.
+    /// The command's name.
     pub command: String,
     /// The document's shape.
     pub shape: Shape,
-    /// As it is since; none: the row is gone.
+    /// The new document, or `None` if the row was deleted.
     pub document: Option<Bytes>,
 }
 record!(RowChange {
@@ -48,34 +49,32 @@ record!(RowChange {
     document
 });
 
-/// Switches the feed of a table on or off.
+/// Enables or disables a table's feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SwitchFeed {
-    /// The application.
     pub application: String,
-    /// The table.
     pub table: String,
-    /// Whether it is to be on.
+    /// Whether to enable the feed.
     pub on: bool,
 }
 record!(SwitchFeed { application, table, on });
 
-/// The stream that is a table's feed: no manifest can name such a one.
+/// Returns the name of the stream that holds a table's feed. A manifest cannot declare a stream with such a name.
 #[must_use]
 pub fn feed_of(application: &str, table: &str) -> String {
     format!("{application}.{table}.changes")
 }
 
 impl Catalog {
-    /// The feed of a table, if it is on.
+    /// Returns a table's feed, if it is enabled.
     #[must_use]
     pub fn feed(&self, application: &str, table: &str) -> Option<&Feed> {
         let feeds = self.feeds.get(application)?;
         feeds.values().find(|feed| feed.table == table)
     }
 
-    /// Follows the names of an application's tables where another version answers from an entry on: a name may stand for another table
-    /// since, whose rows are to be read anew.
+    /// Reattaches an application's feeds to their table names when another version becomes active at `index`. If a name
+    /// now refers to a different table, its feed restarts at `index`, and readers must read the rows again.
     pub(crate) fn follow_names(&mut self, application: &str, index: Index) {
         let tables = self.applications.get(application).map(|known| &known.tables);
         let Some((feeds, tables)) = self.feeds.get_mut(application).zip(tables) else {
@@ -90,7 +89,7 @@ impl Catalog {
 }
 
 impl Machine {
-    /// Switches a feed, or says why not.
+    /// Enables or disables a feed. Refuses the request if the application has no such table.
     pub(crate) fn switch_feed(&mut self, index: Index, asked: &SwitchFeed) -> Decision {
         let SwitchFeed { application, table, on } = asked;
         let in_force = self.catalog.in_force(application).is_some();
@@ -116,7 +115,7 @@ impl Machine {
         Decision::Done { index }
     }
 
-    /// The changes of a table are kept no longer, and those that were are let go: of those to come some are missing.
+    /// Disables a table's feed and trims all of its events, because the feed would otherwise have a gap.
     pub(crate) fn close_feed(&mut self, application: &str, table: &str) {
         if self.catalog.feed(application, table).is_none() {
             return;
@@ -131,7 +130,7 @@ impl Machine {
         self.stream_starts_mut().insert(stream, end);
     }
 
-    /// What a command changes in tables that are followed: the stream, the row's key, and the event.
+    /// Returns the stream, row key and event for each write of a command to a table that has a feed.
     pub(crate) fn row_changes(
         &self,
         effects: &Effects,
@@ -148,7 +147,7 @@ impl Machine {
             let Some(feed) = feeds.get(&id) else {
                 continue;
             };
-            // A row that was not there is not gone.
+            // Deleting a row that does not exist is not a change.
             if row.is_none() && state.get(id, key)?.is_none() {
                 continue;
             }

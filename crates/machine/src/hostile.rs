@@ -1,5 +1,5 @@
-//! Every record of this crate, given bytes that nobody of good will wrote: it answers without a panic and without
-//! allocating more than the bytes account for, and what it accepts it writes again with the same meaning.
+//! Fuzz tests for every record type of this crate. Decoding malformed input must not panic, and must not allocate more
+//! than the input size justifies. Any value that decodes must survive a round trip.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -14,10 +14,10 @@ use crate::mutations::{cases, hostile};
 use crate::sessions::{RequestHash, Session, Sessions};
 use crate::*;
 
-/// The most that a value takes in memory for each byte it was read from: a change's record in a map, of which the
-/// smallest has a dozen bytes, takes some hundreds.
+/// The maximum memory use per input byte. The worst case is a change record in a map, which needs several hundred bytes
+/// of memory for a dozen encoded bytes.
 const MEMORY_PER_BYTE: usize = 64;
-/// And what even an empty one may take.
+/// The memory allowance that applies even to an empty input.
 const MEMORY_AT_LEAST: usize = 4 << 10;
 
 fn check<T: Codec + PartialEq + Debug>(bytes: &[u8]) -> Result<(), TestCaseError> {
@@ -75,7 +75,7 @@ fn cluster_catalog() -> ClusterCatalog {
     }
 }
 
-/// A catalog in which everything occurs.
+/// Returns a catalog that contains every kind of record.
 fn catalog() -> Catalog {
     let code = Code::Wasm {
         module: Digest([9; 32]),
@@ -143,7 +143,7 @@ fn position() -> Position {
     }
 }
 
-/// The row of a session with replies of each kind.
+/// Returns the encoded row of a session that has a reply of each kind.
 fn session() -> Vec<u8> {
     let outcomes = [
         Outcome::Applied(bytes::Bytes::from_static(b"{}")),

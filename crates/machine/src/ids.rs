@@ -1,4 +1,4 @@
-//! Newtypes for everything that is counted or named by a number, so that two of them can never be confused.
+//! Newtypes for numeric identifiers and counters, so that the compiler rejects mixing them up.
 
 use std::fmt;
 
@@ -36,7 +36,7 @@ number!(/// A node, unique to its incarnation: never used again after the node i
 number!(/// A cluster, drawn at random when it is founded.
     ClusterId(u64));
 impl ClusterId {
-    /// As people and the API name it.
+    /// Returns the id as it appears in the API and in messages: 16 hexadecimal digits.
     #[must_use]
     pub fn name(self) -> String {
         format!("{:016x}", self.0)
@@ -64,7 +64,8 @@ number!(/// The numbered set of node features that the cluster as a whole has sw
 number!(/// The numbered meter that a module was instrumented with.
     MeterNumber(u16));
 
-/// A Raft group of a cluster. There is one, and the formats have room for more: what names no group is of the first.
+/// A Raft group of a cluster. A cluster has one group, but the formats allow for more. A record without a group belongs
+/// to the first group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u16);
 
@@ -81,29 +82,29 @@ impl fmt::Display for GroupId {
 }
 
 impl GroupId {
-    /// The one that every cluster has.
+    /// The group that every cluster has.
     pub const FIRST: GroupId = GroupId(1);
 
-    /// Reads the group from where it has a fixed place: there the first is 0.
+    /// Decodes a group from a fixed-width field, in which 0 denotes the first group.
     #[must_use]
     pub fn at_place(number: u16) -> GroupId {
         GroupId(number.saturating_add(1))
     }
 
-    /// What lies at that place.
+    /// Returns the value for a fixed-width field, in which 0 denotes the first group.
     #[must_use]
     pub fn place(self) -> u16 {
         self.0.saturating_sub(1)
     }
 
-    /// Appends the group to a record whose last part it is: the first is left out.
+    /// Appends the group as the last field of a record. The first group is omitted.
     pub fn encode_behind(self, out: &mut Vec<u8>) {
         if self != GroupId::FIRST {
             self.0.encode(out);
         }
     }
 
-    /// Reads it back.
+    /// Decodes a group that [`GroupId::encode_behind`] wrote.
     ///
     /// # Errors
     /// See [`Error`].
@@ -116,26 +117,26 @@ impl GroupId {
 }
 
 impl Index {
-    /// The entry after this one.
+    /// Returns the next index.
     #[must_use]
     pub fn next(self) -> Index {
         Index(self.0 + 1)
     }
 }
 
-/// SHA-256 of some bytes.
+/// A SHA-256 digest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// The digest of `bytes`.
+    /// Computes the digest of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Digest {
         use sha2::Digest as _;
         Digest(sha2::Sha256::digest(bytes).into())
     }
 
-    /// From 64 hexadecimal digits.
+    /// Parses 64 hexadecimal digits.
     #[must_use]
     pub fn parse(text: &str) -> Option<Digest> {
         if text.len() != 64 || !text.is_ascii() {
@@ -149,7 +150,7 @@ impl Digest {
         Some(Digest(bytes))
     }
 
-    /// The first eight digits, for people.
+    /// Returns the first eight hexadecimal digits, for display.
     #[must_use]
     pub fn short(&self) -> String {
         self.to_string()[..8].to_owned()

@@ -1,11 +1,11 @@
-//! Finds values in JSON documents.
+//! A minimal JSON scanner that finds values in documents.
 //!
-//! What is found decides what stands in an index or a table, which is part of the state: it must stay the same in every release, on text
-//! that is no JSON too. A library promises neither.
+//! Its results determine the contents of indexes and tables, which are replicated state. They must therefore be the
+//! same in every release, even for invalid JSON. No library guarantees that.
 
 use std::borrow::Cow;
 
-/// The value under a JSON pointer (RFC 6901), as the text that begins with it.
+/// Returns the suffix of `document` that starts with the value at a JSON pointer (RFC 6901).
 pub(crate) fn find<'d>(document: &'d [u8], pointer: &str) -> Option<&'d [u8]> {
     let mut value = behind_blanks(document);
     for name in pointer.split('/').skip(1) {
@@ -22,20 +22,20 @@ pub(crate) fn find<'d>(document: &'d [u8], pointer: &str) -> Option<&'d [u8]> {
     Some(value)
 }
 
-/// The value of an object's member.
+/// Returns the value of an object's member.
 pub(crate) fn member<'d>(object: &'d [u8], name: &str) -> Option<&'d [u8]> {
     let object = behind_blanks(object);
     let mut members = Items::of(object.starts_with(b"{").then_some(object)?);
     Some(value(members.find(|member| member.is_named(name))?.value))
 }
 
-/// The name of an object's first member, in quotes.
+/// Returns the name of an object's first member, including its quotes.
 pub(crate) fn first_name(object: &[u8]) -> Option<String> {
     let first = Items::of(object).next()?;
     Some(String::from_utf8_lossy(first.name).into_owned())
 }
 
-/// A name as it stands in a JSON pointer.
+/// Unescapes one reference token of a JSON pointer.
 pub(crate) fn unescaped(name: &str) -> Cow<'_, str> {
     match name.contains('~') {
         true => Cow::Owned(name.replace("~1", "/").replace("~0", "~")),
@@ -43,13 +43,13 @@ pub(crate) fn unescaped(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Whether the text is one value, whose end another text may follow: what is within it is not looked at.
+/// Returns whether `text` is exactly one value, with nothing after it. The contents of the value are not validated.
 pub(crate) fn is_one(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     !text.is_empty() && length(text) == text.len()
 }
 
-/// Whether the text is one object, all of whose members can be visited.
+/// Returns whether `text` is exactly one object whose members can all be iterated.
 pub(crate) fn is_object(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     let mut members = Items::of(text);
@@ -57,22 +57,22 @@ pub(crate) fn is_object(text: &[u8]) -> bool {
     text.starts_with(b"{") && is_one(text) && members.is_through()
 }
 
-/// The value alone that the text begins with.
+/// Returns the first value of `text`, without anything that follows it.
 pub(crate) fn value(text: &[u8]) -> &[u8] {
     &text[..length(text)]
 }
 
-/// The members of an object, or the elements of an array, one after the other: up to the first that is none.
+/// An iterator over the members of an object or the elements of an array. It stops at the first malformed item.
 pub(crate) struct Items<'d> {
     left: &'d [u8],
     named: bool,
 }
 
-/// One of them.
+/// An object member or an array element.
 pub(crate) struct Item<'d> {
-    /// Its name as it is written, in quotes; empty in an array.
+    /// The member's name as written, including its quotes. Empty for an array element.
     pub(crate) name: &'d [u8],
-    /// The text that begins with its value.
+    /// The remaining input, starting at the item's value.
     pub(crate) value: &'d [u8],
 }
 
@@ -83,7 +83,7 @@ impl Item<'_> {
 }
 
 impl<'d> Items<'d> {
-    /// Of the object or array that the text begins with.
+    /// Iterates over the object or array at the start of `value`.
     pub(crate) fn of(value: &'d [u8]) -> Items<'d> {
         Items {
             left: behind_blanks(value.get(1..).unwrap_or_default()),
@@ -91,7 +91,7 @@ impl<'d> Items<'d> {
         }
     }
 
-    /// Whether all were visited, and not only those before something that is none.
+    /// Returns whether iteration reached the closing bracket, rather than stopping at a malformed item.
     pub(crate) fn is_through(&self) -> bool {
         let end = if self.named { b'}' } else { b']' };
         self.left.first() == Some(&end)
@@ -124,7 +124,7 @@ fn behind_blanks(text: &[u8]) -> &[u8] {
     &text[blanks..]
 }
 
-/// Bytes of the value that the text begins with.
+/// Returns the length in bytes of the value at the start of `text`.
 pub(crate) fn length(text: &[u8]) -> usize {
     match text.first() {
         Some(b'"') => length_of_text(text),
@@ -163,7 +163,7 @@ fn length_of_text(text: &[u8]) -> usize {
     text.len()
 }
 
-/// What a text in quotes says; none if it is no text.
+/// Unescapes a quoted JSON string. Returns `None` if it is not a valid string.
 pub(crate) fn text(quoted: &[u8]) -> Option<Cow<'_, [u8]>> {
     let inside = quoted.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
     if !inside.contains(&b'\\') {
@@ -196,7 +196,8 @@ pub(crate) fn text(quoted: &[u8]) -> Option<Cow<'_, [u8]>> {
     Some(Cow::Owned(said))
 }
 
-/// The character whose digits the text begins with: of one past U+FFFF the second half follows with an escape of its own.
+/// Consumes the digits of a `\u` escape and returns the character. For a character above U+FFFF, also consumes the
+/// escape of the low surrogate.
 fn character(text: &mut &[u8]) -> Option<char> {
     let first = digits(text)?;
     if !(0xd800..0xdc00).contains(&first) {
@@ -214,7 +215,7 @@ fn digits(text: &mut &[u8]) -> Option<u32> {
     digits.iter().try_fold(0, |sum, digit| Some(sum << 4 | value(digit)?))
 }
 
-/// A text in quotes.
+/// Encodes `text` as a quoted JSON string.
 pub(crate) fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for character in text.chars() {

@@ -1,9 +1,10 @@
-//! The deterministic half of Seachange: what stands in the log and what it means.
+//! The deterministic state machine of Seachange: the entries of the log and their meaning.
 //!
-//! Entries, apply, sessions, applications and their versions, changes and their planners, manifests, tables and shapes,
-//! streams' positions, limits; and, as traits, the [ports](crate::Applications) that it needs. It never knows a clock,
-//! chance, a disk, a network, a WASM engine or a Raft library, and it uses no other crate of ours: the same log from the
-//! same start gives the same state and the same streams, byte for byte.
+//! This crate contains entries, apply, sessions, applications and their versions, changes and their planners,
+//! manifests, tables and shapes, stream positions and limits. It reaches everything else through traits, the
+//! [ports](crate::Applications). It uses no clock, randomness, disk, network, WebAssembly engine or Raft library, and
+//! no other crate of the workspace. The same log, applied to the same initial state, produces the same state and
+//! streams, byte for byte.
 
 mod access;
 mod apply;

@@ -1,168 +1,176 @@
-//! Every limit that the deterministic half knows. They are part of what a log means: to change one is to change the
-//! level of the cluster.
+//! The limits of the state machine. They affect how entries are applied, so changing a limit requires a new cluster
+//! level.
 
-/// Bytes of one command's payload, and of one reply.
+/// The maximum size of a command's payload, and of a reply.
 pub const COMMAND_BYTES_MAX: usize = 1 << 20;
-/// Bytes of one key of a table.
+/// The maximum size of a row key.
 pub const KEY_BYTES_MAX: usize = 1 << 10;
-/// Bytes of one document.
+/// The maximum size of a document.
 pub const DOCUMENT_BYTES_MAX: usize = 1 << 20;
-/// Bytes of one event's key and value together.
+/// The maximum combined size of an event's key and value.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
-/// Bytes of all writes and events of one command.
+/// The maximum total size of one command's writes and events.
 pub const EFFECTS_BYTES_MAX: usize = 16 << 20;
-/// Bytes of one name: application, table, stream, command, node, consumer.
+/// The maximum length of the name of an application, table, stream, command, node or consumer.
 pub const NAME_BYTES_MAX: usize = 64;
-/// Bytes of a principal's or a group's name.
+/// The maximum length of a principal's or group's name.
 pub const PRINCIPAL_BYTES_MAX: usize = 256;
-/// Bytes of a principal's name with those of its groups: each entry with its commands has them.
+/// The maximum combined length of a principal's name and group names. They are stored in every entry that contains the
+/// principal's commands.
 pub const CALLER_BYTES_MAX: usize = 8 << 10;
-/// Bytes of the authorities that a cluster trusts beside those in its nodes' files.
+/// The maximum size of the certificate authorities that a cluster trusts in addition to those in its nodes' files.
 pub const SECURITY_BYTES_MAX: usize = 64 << 10;
-/// Bytes of all that a cluster knows of who may do what.
+/// The maximum size of a cluster's access control configuration.
 pub const ACCESS_BYTES_MAX: usize = 1 << 20;
-/// Milliseconds of log time within which the owners of a majority must say that the administrators' credentials are lost.
+/// The period of log time within which the owners of a majority of the voters must report that the administrators'
+/// credentials are lost.
 pub const CLAIM_MS_MAX: u64 = 60 * 60 * 1000;
-/// Bytes of one module.
+/// The maximum size of a module.
 pub const MODULE_BYTES_MAX: usize = 8 << 20;
-/// Bytes of a module carried by one entry.
+/// The size of the module chunk in one entry.
 pub const MODULE_CHUNK_BYTES: usize = 256 << 10;
-/// Milliseconds of log time for which a module that no version needs is kept from when a piece of it came last.
+/// The log time for which an unreferenced module is retained after its last chunk was received.
 pub const MODULE_IDLE_MS: u64 = 60 * 60 * 1000;
-/// Bytes of a manifest in its encoded form.
+/// The maximum size of an encoded manifest.
 pub const MANIFEST_BYTES_MAX: usize = 64 << 10;
-/// Commands, tables or streams that one manifest may name.
+/// The maximum number of commands, queries, tables or streams in a manifest. It applies to each list separately.
 pub const MANIFEST_ITEMS_MAX: usize = 256;
-/// Applications of one cluster.
+/// The maximum number of applications in a cluster.
 pub const APPLICATIONS_MAX: usize = 256;
-/// Commands that a change's new version may be allowed to refuse beyond what the old one would, before it is taken back: each
-/// is noted in the catalog.
+/// The highest threshold that a change can set for reverting on refusals. It counts the commands that the new version
+/// refuses and the old version would not. Each one is recorded in the catalog.
 pub const REFUSALS_MAX: u64 = 10_000;
-/// Bytes of the reason for which a change may break clients.
+/// The maximum length of the reason for allowing a change to break clients.
 pub const REASON_BYTES_MAX: usize = 1024;
-/// Bytes of the JSON pointer of a difference that is expected in a rehearsal.
+/// The maximum length of a JSON pointer in an index or in an expected rehearsal difference.
 pub const POINTER_BYTES_MAX: usize = 256;
-/// Differences that a plan may expect in a rehearsal.
+/// The maximum number of expected differences in a rehearsal plan.
 pub const EXPECTED_MAX: usize = 64;
-/// Commands that a node tries in one window of a rehearsal; the others of that window are passed by.
+/// The maximum number of commands that a node runs in one rehearsal window. It skips the remaining commands.
 pub const REHEARSED_IN_WINDOW_MAX: u64 = 10_000;
-/// Windows of a rehearsal that wait for a node to say what it found; past it the oldest never counts.
+/// The maximum number of rehearsal windows that are waiting for a node's report. Beyond that, the oldest window is
+/// discarded.
 pub const REHEARSAL_WINDOWS_MAX: usize = 8;
-/// Milliseconds of log time after which a node that has not said what it found of its rows is passed by.
+/// The log time after which a node that has not reported the result of its row verification is skipped.
 pub const VERIFICATION_MS_MAX: u64 = 60 * 60 * 1000;
-/// Milliseconds of log time for which a window of a rehearsal waits for its nodes to say what they found.
+/// The log time for which a rehearsal window waits for its nodes' reports.
 pub const REHEARSAL_SILENCE_MS: u64 = 30 * 1000;
-/// Commands that came out otherwise and are kept as samples.
+/// The maximum number of differing commands that a rehearsal retains as samples.
 pub const REHEARSAL_SAMPLES_MAX: usize = 16;
-/// Bytes of what a sample says.
+/// The maximum length of a sample's description.
 pub const SAMPLE_BYTES_MAX: usize = 1024;
-/// Bytes that are kept of what a version said when it was taken back by itself.
+/// The maximum length of a stored failure message, such as the cause of an automatic revert.
 pub const CAUSE_BYTES_MAX: usize = 4096;
-/// Rows that one entry deletes of an application that is purged: few enough that nobody waits for it.
+/// The maximum number of rows that one entry deletes during a purge. It is low enough not to delay commands.
 pub const PURGE_ROWS_MAX: usize = 1000;
-/// Rows of a table that one entry looks at to bring them into the newest shape.
+/// The maximum number of rows that one entry scans to convert them to the newest shape.
 pub const CONVERT_ROWS_MAX: usize = 256;
-/// Bytes of such rows, about, and of what they are converted to.
+/// The approximate limit on the size of the rows that one entry converts, and on the size of the results.
 pub const CONVERT_BYTES_MAX: usize = 256 << 10;
-/// Rows a second that are brought into the newest shape, unless an operator says otherwise.
+/// The default conversion rate, in rows per second.
 pub const CONVERSION_RATE_DEFAULT: u64 = 10_000;
-/// Rows a second that an operator may ask for.
+/// The highest conversion rate that an operator can set, in rows per second.
 pub const CONVERSION_RATE_MAX: u64 = 1_000_000;
-/// Rows that could not be brought into the newest shape and are kept as samples.
+/// The maximum number of rows that are retained as samples of failed conversions.
 pub const CONVERSION_SAMPLES_MAX: usize = 16;
-/// Indexes of one table.
+/// The maximum number of indexes on a table.
 pub const INDEXES_OF_TABLE_MAX: usize = 8;
-/// Moves between the tables of two versions.
+/// The maximum number of moves between the tables of two versions.
 pub const MOVES_MAX: usize = 64;
-/// Fields of one index.
+/// The maximum number of fields in an index.
 pub const INDEX_FIELDS_MAX: usize = 4;
-/// Bytes of a text that has a place of its own in an index: longer ones are all listed in one, without an order among them.
+/// The maximum length of a string that an index can order. All longer strings share one position in the index.
 pub const INDEXED_TEXT_BYTES_MAX: usize = KEY_BYTES_MAX;
-/// Digits of a number that has one, but for zeros at its ends.
+/// The maximum number of digits in a number that an index can order, excluding leading and trailing zeros.
 pub const INDEXED_DIGITS_MAX: usize = 255;
-/// Bytes of a version's contract: programs, most of all.
+/// The maximum size of a version's contract, which consists mostly of programs.
 pub const CONTRACT_BYTES_MAX: usize = 64 << 10;
-/// Programs that bring one command, one after the other, into a version that is taken.
+/// The maximum length of the chain of upcasts that converts a command to an accepted version.
 pub const UPCASTS_MAX: usize = 8;
-/// Timers that one entry runs; those due behind them follow with the next.
+/// The maximum number of timers that one entry runs. Further due timers run in the next entry.
 pub const TIMERS_OF_ENTRY_MAX: usize = 64;
-/// Milliseconds of log time after which a timer is looked at again whose application is out of service.
+/// The log time by which a timer is postponed if its application is out of service.
 pub const TIMER_PUT_OFF_MS: u64 = 60 * 1000;
 /// Milliseconds of log time before the first retry of a failed timer. The delay doubles with each further failure.
 pub const TIMER_RETRY_MS_MIN: u64 = 1000;
 /// Longest delay between two attempts of a failed timer, in milliseconds of log time.
 pub const TIMER_RETRY_MS_MAX: u64 = 60 * 60 * 1000;
-/// Failed timers of one application that one entry reschedules or cancels.
+/// The maximum number of an application's failed timers that one entry reschedules or cancels.
 pub const TIMER_RETRY_BATCH_MAX: usize = 64;
-/// Commands in one entry.
+/// The maximum number of commands in an entry.
 pub const ENTRY_COMMANDS_MAX: usize = 4096;
-/// Bytes of one entry.
+/// The maximum size of an entry.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
-/// Sessions kept; past it the one unused for longest is forgotten.
+/// The maximum number of sessions. Beyond that, the least recently used session is evicted.
 pub const SESSIONS_MAX: usize = 10_000;
-/// Milliseconds of log time after which an unused session is forgotten.
+/// The log time after which an idle session expires.
 pub const SESSION_IDLE_MS_MAX: u64 = 30 * 60 * 1000;
-/// How far the sequences of one session may lie apart: replies older than this are forgotten.
+/// The maximum span of sequence numbers in one session. Older replies are discarded.
 pub const SESSION_WINDOW: u64 = 4096;
-/// Bytes of replies kept for one session; past it the oldest are forgotten, and the window with them.
+/// The maximum size of one session's cached replies. Beyond that, the oldest replies are discarded and the window
+/// advances.
 pub const SESSION_REPLY_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of replies kept for all sessions; past it the session unused for longest is forgotten.
+/// The maximum size of all sessions' cached replies. Beyond that, the least recently used session is evicted.
 pub const SESSIONS_REPLY_BYTES_MAX: u64 = 256 << 20;
-/// Bytes of the name of the zone that a member stands in.
+/// The maximum length of a member's zone name.
 pub const ZONE_BYTES_MAX: usize = 64;
-/// Bytes of a node's address.
+/// The maximum length of a node's address.
 pub const ADDRESS_BYTES_MAX: usize = 256;
-/// Addresses of a cluster that rows come from.
+/// The maximum number of addresses of a migration's source cluster.
 pub const MIGRATION_ADDRESSES_MAX: usize = 64;
-/// Milliseconds of log time for which a cluster stops at most, until another one has taken over: less than clients wait for an answer.
+/// The maximum log time for which a cluster holds requests during a takeover. It is shorter than the clients' request
+/// timeout.
 pub const FENCE_MS_MAX: u64 = 8 * 1000;
-/// Other clusters that may take over from this one.
+/// The maximum number of other clusters that may take over from this one.
 pub const HEIRS_MAX: usize = 64;
-/// Bytes of sessions, consumers and timers, about, that go to another cluster at once.
+/// The approximate size of one batch of the sessions, consumers and timers that are transferred to another cluster.
 pub const CARRIED_BYTES: usize = 1 << 20;
-/// Bytes of replies of one session that go to another cluster; the oldest stay behind.
+/// The maximum size of one session's replies that are transferred to another cluster. The oldest replies are omitted.
 pub const CARRIED_REPLY_BYTES_MAX: u64 = 2 << 20;
-/// Rows that one scan gives at most.
+/// The maximum number of rows that one scan returns.
 pub const SCAN_ROWS_MAX: usize = 10_000;
-/// Bytes that one scan gives at most.
+/// The maximum number of bytes that one scan returns.
 pub const SCAN_BYTES_MAX: usize = 4 << 20;
-/// Members of one cluster.
+/// The maximum number of members in a cluster.
 pub const NODES_MAX: usize = 64;
-/// Named consumers of one cluster.
+/// The maximum number of named consumers in a cluster.
 pub const CONSUMERS_MAX: usize = 1000;
-/// Bytes of the name of a topic, as in Kafka; and of a consumer group.
+/// The maximum length of a topic name, as in Kafka. It also applies to consumer group names.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
-/// Partitions of all plain topics.
+/// The maximum total number of partitions of plain topics.
 pub const PARTITIONS_MAX: u32 = 10_000;
-/// Batches of an idempotent producer whose retries are recognised, for each partition: as many as it may have in flight.
+/// The number of an idempotent producer's recent batches, per partition, whose retries are detected. It equals the
+/// number of batches that a producer may have in flight.
 pub const PRODUCER_BATCHES_KEPT: usize = 5;
-/// Log time after which a producer that writes nothing is forgotten.
+/// The log time after which an idle producer expires.
 pub const PRODUCER_IDLE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
-/// Consumer groups.
+/// The maximum number of consumer groups.
 pub const GROUPS_MAX: usize = 2000;
-/// Members of one group.
+/// The maximum number of members in a group.
 pub const GROUP_MEMBERS_MAX: usize = 1000;
-/// Protocols that one member names.
+/// The maximum number of protocols that a member can list.
 pub const GROUP_PROTOCOLS_MAX: usize = 16;
-/// Bytes of one group's members, with subscriptions and assignments. New ones are taken up to half of it.
+/// The maximum encoded size of a group's members, including subscriptions and assignments. New members are accepted
+/// only up to half of this size.
 pub const GROUP_BYTES_MAX: usize = 1 << 20;
-/// Bytes of the metadata of one group's offsets.
+/// The maximum size of the metadata of a group's offsets.
 pub const GROUP_METADATA_BYTES_MAX: usize = 1 << 20;
-/// Offsets of all groups in partitions of plain topics.
+/// The maximum total number of group offsets in partitions of plain topics.
 pub const GROUP_OFFSETS_MAX: usize = 50_000;
-/// Log time after which a group without members and commits is forgotten.
+/// The log time after which a group without members or commits expires.
 pub const GROUP_IDLE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
-/// Bytes of replies that one entry writes to `APP.commands.out`. Of further ones only the length is told.
+/// The maximum total size of the replies that one entry writes to `APP.commands.out`. For further replies, only the
+/// length is written.
 pub const KAFKA_REPLIES_BYTES_MAX: usize = 64 << 20;
-/// Finished changes kept for the record.
+/// The maximum number of finished changes that the catalog retains.
 pub const CHANGES_KEPT_MAX: usize = 1000;
 /// Most recent versions of an application that stay in the catalog even if nothing needs them. Older ones are archived.
 pub const RECENT_VERSIONS_KEPT: usize = 10;
-/// Fuel of one apply, query or migrate: units of the meter, one an instruction.
+/// The fuel limit of one call to `apply`, `query` or `migrate`. The meter charges one unit per instruction.
 pub const FUEL_MAX: u64 = 200_000_000;
-/// Call depth of a guest, in units of the meter.
+/// The maximum call depth of a guest, in units of the meter.
 pub const DEPTH_MAX: u64 = 16 << 20;
-/// Pages of 64 KiB that a guest's memory may have.
+/// The maximum size of a guest's memory, in pages of 64 KiB.
 pub const MEMORY_PAGES_MAX: u32 = 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The machine: everything that is decided by the log, as of one index.
+//! The state machine: all state that the log determines, as of one index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,91 +17,95 @@ use crate::{
     Shape, StateDigest, StateError, StateRead, StateTxn, TableId, TimeMs, record,
 };
 
-/// The highest level that this binary knows.
+/// The highest level that this binary supports.
 pub const LEVEL_MAX: Level = Level(3);
-/// Holds the machine's own rows.
+/// The table of the state machine's own rows.
 pub const SYSTEM_TABLE: TableId = TableId(0);
-/// Holds the pieces of modules.
+/// The table of module chunks.
 pub(crate) const MODULE_TABLE: TableId = TableId(1);
-/// Holds what clients have at a cluster that hands over, until this one opens.
+/// The staging table for the client state that is transferred in a takeover. It is used until this cluster starts to
+/// serve.
 pub(crate) const CARRIED_TABLE: TableId = TableId(4);
-/// Holds producers, groups and compacted partitions of Kafka's clients.
+/// The table of Kafka producers, groups and compacted partitions.
 pub(crate) const KAFKA_TABLE: TableId = TableId(5);
-/// Holds the archived versions of all applications.
+/// The table of the archived versions of all applications.
 pub(crate) const ARCHIVE_TABLE: TableId = TableId(15);
-/// Kept for each node's own rows, which the machine never sees.
+/// The table that is reserved for node-local rows. The state machine never reads it.
 pub const NODE_TABLE: TableId = TableId(2);
-/// The first table of an application.
+/// The lowest id of an application table.
 pub(crate) const TABLE_FIRST: TableId = TableId(16);
-/// Keys of sessions in the system table: this, then the id, big-endian.
+/// The key prefix of sessions in the system table. The big-endian session id follows.
 pub(crate) const SESSION_PREFIX: &[u8] = b"session/";
-/// Keys of consumers in the system table: this, then the stream, a slash, and the consumer's name.
+/// The key prefix of consumers in the system table. The stream, a slash and the consumer's name follow.
 pub(crate) const CONSUMER_PREFIX: &[u8] = b"consumer/";
-/// Keys of counts of commands in the system table: this, then application, command and version, with slashes between.
+/// The key prefix of command counts in the system table. The application, command and version follow, separated by
+/// slashes.
 pub(crate) const USAGE_PREFIX: &[u8] = b"usage/";
-/// Where streams begin that do not begin at 0.
+/// The key of the row that stores the start offsets of trimmed streams.
 const STARTS_KEY: &[u8] = b"starts";
 const COMPARISON_KEY: &[u8] = b"comparison";
 pub(crate) const CATALOG_KEY: &[u8] = b"catalog";
 pub(crate) const POSITION_KEY: &[u8] = b"position";
 
-/// What one entry may touch.
+/// The resources that applying an entry may use.
 pub struct World<'a> {
-    /// The state, written.
+    /// The write transaction on the state.
     pub txn: &'a mut dyn StateTxn,
     /// Runs commands.
     pub applications: &'a mut dyn Applications,
     /// Converts documents between shapes, apart from the instances that run commands.
     pub converter: &'a mut dyn Applications,
-    /// Tries versions that are to come, if this node may be asked to.
+    /// Runs upcoming versions for rehearsals, if this node can take part in them.
     pub rehearser: Option<&'a mut dyn Rehearser>,
-    /// The highest level that this node's binary knows: [`LEVEL_MAX`], unless it is to pass for another. What it does not
-    /// know it parks at, so that no two nodes apply an entry in two ways.
+    /// The highest level that this node supports: [`LEVEL_MAX`], unless it emulates another binary. The node parks at
+    /// anything above this level, so that nodes never apply an entry differently.
     pub level_max: Level,
 }
 
-/// What came of one entry.
+/// The result of applying one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// A reply for each request, in order.
     Replies(Vec<Reply>),
-    /// Of a control entry.
+    /// The result of a control entry.
     Decision(Decision),
-    /// Of requests that were not applied, since they lie behind a fence: see [`crate::Service`].
+    /// The requests were not applied, because they follow a fence. See [`crate::Service`].
     Void,
 }
 
-/// Why an entry was not applied; nothing of it was.
+/// The reason why an entry was not applied. No part of the entry has taken effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stop {
-    /// It cannot be applied yet, or not by this binary: stay here, keep replicating, try again.
+    /// The entry cannot be applied yet, or not by this binary. The node must stay at this entry, keep replicating and
+    /// retry.
     Park(String),
-    /// This node is broken: stop it. What it holds in memory is void.
+    /// The node is broken and must stop. Its in-memory state is invalid.
     Halt(String),
-    /// The program failed at this very entry, through no fault of the application's: as [`Stop::Halt`], and it may well fail
-    /// at it again.
+    /// The server failed at this particular entry, and the application is not at fault. This is handled like
+    /// [`Stop::Halt`], but the failure is likely to recur.
     Fault(String),
-    /// This machine has gone another way than the log says: what it holds is void, and must come from another node.
+    /// The state has diverged from the log. It is invalid, and must be replaced with another node's state.
     Diverged {
-        /// The entry that it applied and the log skips.
+        /// The entry that this node applied although the log skips it.
         entry: Index,
-        /// The entry that says so.
+        /// The entry that orders the skip.
         by: Index,
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
 }
 
 impl Stop {
-    /// Does what may fail through a fault of this program. A panic is one, and all that the work had begun is void.
+    /// Runs `work`, and converts a panic into [`Stop::Fault`]. After a panic, any state that `work` modified is
+    /// invalid.
     ///
     /// # Errors
-    /// Those of the work; [`Stop::Fault`] when it panics.
+    /// Returns the error of `work`, or [`Stop::Fault`] if it panics.
     pub fn caught<T>(work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(Stop::Fault(said(&*panic))))
     }
 
-    /// Why, for people.
+    /// Returns the human-readable reason.
     #[must_use]
     pub fn reason(&self) -> &str {
         match self {
@@ -110,7 +114,7 @@ impl Stop {
     }
 }
 
-/// What a panic says.
+/// Returns the message of a panic.
 fn said(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
@@ -123,7 +127,7 @@ impl From<StateError> for Stop {
     }
 }
 
-/// Small facts about where the machine stands.
+/// The progress of the state machine: the applied index, the log time, the digest and the end of each stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Position {
     pub(crate) applied: Index,
@@ -138,7 +142,7 @@ record!(Position {
     streams
 });
 
-/// Everything that is decided by the log, as of one index. Tables lie outside, behind [`StateTxn`].
+/// All state that the log determines, as of one index. Tables are stored separately and accessed through [`StateTxn`].
 #[derive(Debug, Default)]
 pub struct Machine {
     pub(crate) position: Position,
@@ -151,35 +155,36 @@ pub struct Machine {
     starts_dirty: bool,
     comparison: Arc<Comparison>,
     comparison_dirty: bool,
-    /// This node's own digest before the last mark that it applied itself: what it found, not what the log says, and so
-    /// no part of what is saved.
+    /// The last mark that this node applied, and its own digest just before that mark. This is node-local state, so it
+    /// is not saved.
     pub(crate) marked: Option<(Index, StateDigest)>,
     catalog_dirty: bool,
-    /// [`Catalog::deadline`], looked at with each entry.
+    /// Caches [`Catalog::deadline`], which is checked for every entry.
     pub(crate) deadline: Option<TimeMs>,
-    /// [`Catalog::is_rehearsing`], looked at with each entry.
+    /// Caches [`Catalog::is_rehearsing`], which is checked for every entry.
     pub(crate) rehearsing: bool,
-    /// Whether [`Catalog::arriving`] names any application, looked at with each entry.
+    /// Caches whether [`Catalog::arriving`] returns any application, which is checked for every entry.
     pub(crate) some_arrives: bool,
-    /// When the next timer is due.
+    /// The due time of the next timer.
     pub(crate) timer_next: Option<TimeMs>,
     /// The due time of the timer whose command is running. `None` between commands.
     pub(crate) timer_due: Option<TimeMs>,
-    /// The commands that the last control entry has run: those of timers, or of Kafka's clients.
+    /// The commands that the last control entry ran for timers or Kafka clients.
     pub(crate) commands_run: Vec<(Request, Outcome)>,
-    /// Until when tables count as written lately, and which of them the catalog has already with this hour.
+    /// The time until which tables count as recently written, and the tables that the catalog has already recorded for
+    /// this hour.
     pub(crate) written_lately: (TimeMs, Vec<TableId>),
-    /// Bytes to chain into the digest at the end of the entry; kept to spare the allocation.
+    /// The bytes to chain into the digest at the end of the entry. The buffer is reused to avoid an allocation.
     pub(crate) trail: Vec<u8>,
-    /// Empty between two commands; kept to spare the allocations.
+    /// The effects of the running command. It is empty between commands, and is reused to avoid allocations.
     pub(crate) effects: Effects,
 }
 
 impl Machine {
-    /// As it was saved, or new where nothing was.
+    /// Loads the saved state machine, or returns a new one if none was saved.
     ///
     /// # Errors
-    /// The disk failed, or the rows cannot be read.
+    /// Fails on an I/O error, or if the rows cannot be decoded.
     pub fn load(rows: &dyn StateRead) -> Result<Machine, StateError> {
         let mut machine = Machine {
             sessions: Sessions::load(rows)?,
@@ -235,37 +240,38 @@ impl Machine {
         put_system(txn, POSITION_KEY, self.position.to_bytes());
     }
 
-    /// The last index applied.
+    /// Returns the last applied index.
     #[must_use]
     pub fn applied(&self) -> Index {
         self.position.applied
     }
 
-    /// Log time as of the last entry.
+    /// Returns the log time of the last applied entry.
     #[must_use]
     pub fn time(&self) -> TimeMs {
         self.position.time
     }
 
-    /// The digest as of the last entry.
+    /// Returns the digest as of the last applied entry.
     #[must_use]
     pub fn digest(&self) -> StateDigest {
         self.position.digest
     }
 
-    /// Each stream's end.
+    /// Returns the end offset of each stream.
     #[must_use]
     pub fn streams(&self) -> &BTreeMap<String, Offset> {
         &self.position.streams
     }
 
-    /// Applications, changes, nodes.
+    /// Returns the catalog of applications, changes and nodes.
     #[must_use]
     pub fn catalog(&self) -> &Arc<Catalog> {
         &self.catalog
     }
 
-    /// Each stream's start, where that is not 0: the first event that is kept. The same value as long as nothing changed.
+    /// Returns the first retained offset of each stream that does not start at 0. The same `Arc` is returned until an
+    /// offset changes.
     #[must_use]
     pub fn stream_starts(&self) -> &Arc<BTreeMap<String, Offset>> {
         &self.starts
@@ -276,13 +282,13 @@ impl Machine {
         Arc::make_mut(&mut self.starts)
     }
 
-    /// What nodes say of their digests as of the last mark.
+    /// Returns the digests that the nodes have reported for the last mark.
     #[must_use]
     pub fn comparison(&self) -> &Arc<Comparison> {
         &self.comparison
     }
 
-    /// The last mark that this machine applied itself, and its own digest before it.
+    /// Returns the last mark that this node applied, and its own digest just before that mark.
     #[must_use]
     pub fn marked(&self) -> Option<(Index, StateDigest)> {
         self.marked
@@ -293,24 +299,24 @@ impl Machine {
         Arc::make_mut(&mut self.comparison)
     }
 
-    /// Named consumers.
+    /// Returns the named consumers.
     #[must_use]
     pub fn consumers(&self) -> &Arc<Consumers> {
         self.consumers.shared()
     }
 
-    /// How many sessions are open.
+    /// Returns the number of open sessions.
     #[must_use]
     pub fn sessions_open(&self) -> usize {
         self.sessions.count()
     }
 
-    /// An entry of the Raft library's own that says nothing to the machine.
+    /// Applies a blank Raft entry, which only advances the applied index.
     pub fn apply_blank(&mut self, index: Index) {
         self.position.applied = index;
     }
 
-    /// The members as of `index`, as the Raft library logged them.
+    /// Applies the Raft membership entry at `index`.
     pub fn apply_members(&mut self, index: Index, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
         let catalog = self.catalog_mut();
         catalog.voters = voters;
@@ -321,7 +327,8 @@ impl Machine {
         self.position.applied = index;
     }
 
-    /// A machine without a history, as of an index and a time of the log: for replay of what was recorded.
+    /// Creates a state machine from a catalog, an index and a log time, without any other state. It is used to replay a
+    /// recording.
     #[must_use]
     pub fn of(catalog: Catalog, applied: Index, time: TimeMs) -> Machine {
         let mut machine = Machine {
@@ -335,12 +342,14 @@ impl Machine {
         machine
     }
 
-    /// Lets a version answer from the next entry on, without an entry that says so: indexes stay what they are, and with
-    /// them sessions and random numbers. For replay alone, which asks what would have been; the code is its affair. Gives
-    /// the refusals that a plan of this version would get, where it can be tried all the same.
+    /// Activates a version from the next entry on, without adding an entry to the log. Log indexes are unchanged, and
+    /// so are the session ids and random numbers that derive from them.
+    ///
+    /// This is only for replay, which explores what would have happened, and the caller must provide the code. If the
+    /// version can be run although a plan for it would be refused, returns those refusals.
     ///
     /// # Errors
-    /// The refusal of a version whose answers would mean nothing.
+    /// Returns the refusal if the version's results would be meaningless.
     pub fn force_version(
         &mut self,
         manifest: crate::Manifest,
@@ -348,7 +357,7 @@ impl Machine {
         code: crate::Code,
     ) -> Result<Vec<Decision>, Decision> {
         let index = self.position.applied;
-        // Nothing stays half done where it is refused.
+        // Modify a copy, so that a refusal leaves the catalog unchanged.
         let mut catalog = Catalog::clone(&self.catalog);
         let refusals = crate::change::force(&mut catalog, index, (manifest, contract), code)?;
         *self.catalog_mut() = catalog;
@@ -361,10 +370,10 @@ impl Machine {
         Arc::make_mut(&mut self.catalog)
     }
 
-    /// The bytes of a module that is all here.
+    /// Returns the bytes of a fully uploaded module.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails if the state cannot be read.
     pub fn module_bytes(rows: &dyn StateRead, module: crate::Digest) -> Result<Vec<u8>, StateError> {
         let mut bytes = Vec::new();
         let mut end = module.0.to_vec();
@@ -395,7 +404,7 @@ pub(crate) fn system_row<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<O
     }
 }
 
-/// Rows of the system table under a prefix, by the number that follows it.
+/// Returns the system rows under `prefix`, each with the number that follows the prefix in its key.
 pub(crate) fn system_rows<T: Codec>(rows: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(u64, T)>, StateError> {
     let mut found = Vec::new();
     let mut failed = None;

@@ -1,38 +1,38 @@
-//! What a version of an application accepts, keeps and emits.
+//! The manifest, which declares the commands, tables and streams of an application version.
 
 use crate::codec::Codec;
 use crate::{Shape, Version, limits, record};
 
-/// A command that a version takes.
+/// A command that a version accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandSpec {
     /// Name, such as `transfer`.
     pub name: String,
-    /// Versions of the command's payload that are taken, each from 1.
+    /// The accepted versions of the command's payload. Versions start at 1.
     pub versions: Vec<u16>,
 }
 record!(CommandSpec { name, versions });
 
-/// A table that a version keeps.
+/// A table that a version declares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableSpec {
     /// Name, such as `accounts`.
     pub name: String,
     /// The shape in which this version writes and reads its documents.
     pub shape: Shape,
-    /// Shapes that this version's `migrate` converts from and back to, other than its own.
+    /// The other shapes that this version's `migrate` can convert from and to.
     pub converts: Vec<Shape>,
 }
 record!(TableSpec { name, shape, converts });
 
-/// What a version of an application accepts (commands), keeps (tables) and emits (streams).
+/// The declaration of an application version: its commands, queries, tables and streams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
     /// The application's name.
     pub application: String,
     /// The version's number.
     pub version: Version,
-    /// One line for people.
+    /// A one-line description.
     pub about: String,
     /// Commands by name.
     pub commands: Vec<CommandSpec>,
@@ -53,12 +53,13 @@ record!(Manifest {
     streams
 });
 
-/// Why a manifest is refused.
+/// The reason why a manifest is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the manifest is refused: {0}")]
 pub struct Error(pub String);
 
-/// Whether `name` may name an application, command, query, table or node: 1 to 64 of `a-z 0-9 - _`, a letter first.
+/// Returns whether `name` is valid for an application, command, query, table or node: 1 to 64 characters from `a-z
+/// 0-9 - _`, starting with a letter.
 #[must_use]
 pub fn is_name(name: &str) -> bool {
     let mut bytes = name.bytes();
@@ -68,10 +69,10 @@ pub fn is_name(name: &str) -> bool {
 }
 
 impl Manifest {
-    /// Checks the manifest in itself, as every node does before anything of it takes effect.
+    /// Validates the manifest in isolation. Every node does this before the manifest takes effect.
     ///
     /// # Errors
-    /// The first thing that contradicts, with what to do.
+    /// Returns the first problem found, with advice on how to fix it.
     pub fn check(&self) -> Result<(), Error> {
         let refuse = |text: String| Err(Error(text));
         if !is_name(&self.application) {
@@ -153,13 +154,13 @@ impl Manifest {
         Ok(())
     }
 
-    /// The command of that name.
+    /// Returns the command called `name`.
     #[must_use]
     pub fn command(&self, name: &str) -> Option<&CommandSpec> {
         self.commands.iter().find(|command| command.name == name)
     }
 
-    /// The table of that name.
+    /// Returns the table called `name`.
     #[must_use]
     pub fn table(&self, name: &str) -> Option<&TableSpec> {
         self.tables.iter().find(|table| table.name == name)

@@ -1,4 +1,4 @@
-//! Reads: one document, a range of them, or an application's own query, as of the machine's applied index.
+//! Gets, scans and application queries, as of the applied index.
 
 use crate::apply::{CommandContext, Tables, trap_failure};
 use crate::machine::Machine;
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Machine {
-    /// Answers a read. Documents come in the shape of the version in force, whatever shape they lie in.
+    /// Serves a read. Documents are converted from their stored shape to the active version's shape.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -23,8 +23,9 @@ impl Machine {
         value
     }
 
-    /// Answers a read like [`Machine::read`], and also hides the rows that expire between log time and `now`. The second value is
-    /// true if it hid such a row: the result is then not linearizable, because a command that is in flight may still renew the row.
+    /// Serves a read like [`Machine::read`], and also hides the rows that expire between log time and `now`. The second
+    /// value is true if it hid such a row: the result is then not linearizable, because a command that is in flight may
+    /// still renew the row.
     pub fn read_at(
         &self,
         now: TimeMs,
@@ -129,12 +130,12 @@ impl Machine {
     }
 }
 
-/// Whether the version in force has a table of that name; an index is scanned by the name `TABLE/INDEX`.
+/// Checks that the active version has the table `name`, or the index if `name` has the form `TABLE/INDEX`.
 fn require(tables: &Tables<'_>, application: &str, name: &str) -> Result<(), ReadError> {
     if name == TIMERS {
         return Ok(());
     }
-    // When a row expires is asked for under its table's name.
+    // A row's expiry time is read under its table's name with this prefix.
     let name = name.strip_prefix(EXPIRY).unwrap_or(name);
     let (table, index) = match name.split_once('/') {
         Some((table, index)) => (table, Some(index)),

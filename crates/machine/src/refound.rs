@@ -1,4 +1,4 @@
-//! A new cluster that begins with the state of another one.
+//! Creating a new cluster from the state of another cluster.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::{
     TableId,
 };
 
-/// The level of the cluster that a row is of, if it is the one that says so.
+/// Returns the cluster's level, if this is the row that stores the catalog.
 #[must_use]
 pub fn level_in(table: TableId, key: &[u8], row: &Row) -> Option<Level> {
     catalog_in(table, key, row).map(|catalog| catalog.cluster.level)
@@ -22,13 +22,14 @@ pub fn catalog_in(table: TableId, key: &[u8], row: &Row) -> Option<Catalog> {
     is_it.then(|| Catalog::from_bytes(&row.document).ok())?
 }
 
-/// A row of the old cluster as the new one begins with it: the same, but for what the catalog says of cluster and nodes.
-/// The new cluster has one node, which gets an id that the old one never gave; it is given beside the row, with the cluster's level.
+/// Converts a row of the old cluster for the new cluster. Only the catalog changes, because it describes the cluster
+/// and its nodes.
 ///
-/// Tokens of the old cluster are taken by the new one only where it `keeps_tokens`.
+/// The new cluster has one node, whose id the old cluster never assigned. For the catalog row, that id and the
+/// cluster's level are also returned. The old cluster's tokens remain valid only if `keeps_tokens` is set.
 ///
 /// # Errors
-/// The catalog cannot be read.
+/// Fails if the catalog cannot be decoded.
 pub fn refound(
     table: TableId,
     key: &[u8],
@@ -60,10 +61,11 @@ pub fn refound(
     catalog.voters = BTreeSet::from([node]);
     catalog.learners = BTreeSet::new();
     catalog.cluster.members = MemberCatalog::default();
-    // Nothing comes here of what the other one had from elsewhere. But who had taken over from that one, or may have since, may serve.
+    // The new cluster does not inherit the old cluster's predecessors. However, a cluster that took over from the old
+    // one, or may have done so since the backup, may be serving.
     let before = std::mem::take(&mut catalog.cluster.service);
     catalog.cluster.service = before.refounded(own);
-    // What was of its members, or between it and other clusters, is nothing here.
+    // Changes that concern the old cluster's members or its relation to other clusters do not apply to the new cluster.
     for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
         change.stage = match &change.subject {
             // The TLS settings are inherited, so a change of them that is in effect stays in effect.

@@ -1,11 +1,11 @@
-//! Why control entries are refused, by stable names: some of them are codes of the API.
+//! The stable error codes of refused control entries. Some of them are also error codes of the API.
 
 use crate::Decision;
 
-/// What a node makes of a name that its binary does not know: the reason beside it says more.
+/// The fallback for a code that this binary does not know. The accompanying message has the details.
 const OTHER: &str = "change_refused";
 
-/// All of them, in order.
+/// All codes. The list must be sorted, because it is searched with a binary search.
 const NAMES: [&str; 78] = [
     "access_invalid",
     "change_blocked",
@@ -87,7 +87,7 @@ const NAMES: [&str; 78] = [
     "version_reused",
 ];
 
-/// Nothing is changed. `code` is one of [`NAMES`].
+/// Returns the result of a refused entry, which has no effect. `code` must be one of [`NAMES`].
 #[must_use]
 pub fn refused(code: &'static str, reason: impl Into<String>) -> Decision {
     debug_assert!(NAMES.binary_search(&code).is_ok(), "{code} is missing in refusal.rs");
@@ -97,7 +97,7 @@ pub fn refused(code: &'static str, reason: impl Into<String>) -> Decision {
     }
 }
 
-/// The name as another node has written it.
+/// Returns the static code for a name that another node sent, or [`OTHER`] if the name is unknown.
 pub(crate) fn known(name: &str) -> &'static str {
     NAMES.binary_search(&name).map_or(OTHER, |place| NAMES[place])
 }

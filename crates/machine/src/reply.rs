@@ -1,36 +1,35 @@
-//! The answer to one command.
+//! The reply to a command.
 
 use bytes::Bytes;
 
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{Catalog, Failure, Feature, Index, record};
 
-/// The answer to one command, and where it was given.
+/// The outcome of a command, with the index of its entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// The entry in which the command was applied; a repeat gives the first one's.
+    /// The index of the entry in which the command was applied. A retry returns the index of the original entry.
     pub index: Index,
-    /// What came of it.
     pub outcome: Outcome,
 }
 record!(Reply { index, outcome });
 
-/// What came of a command. Each but `SessionExpired` is final and known.
+/// The outcome of a command. Every outcome except `SessionExpired` is definitive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// 1: done; the application's reply.
+    /// The command was applied, and the application returned this reply. Encoded as 1.
     Applied(Bytes),
-    /// 2: the application declined; nothing was changed; its reply says why.
+    /// The application refused the command, and this reply gives the reason. The command had no effect. Encoded as 2.
     Refused(Bytes),
-    /// 3: the command could not be run, or ended in a trap; nothing was changed.
+    /// The command could not be run, or it trapped. It had no effect. Encoded as 3.
     Failed(Failure),
-    /// 4: the session is unknown or has forgotten this sequence: whether it was applied before cannot be known, and it
-    /// was not applied now.
+    /// The session is unknown, or no longer retains this sequence number. This attempt was not applied, but an earlier
+    /// one may have been. Encoded as 4.
     SessionExpired,
 }
 
 impl Outcome {
-    /// As the cluster's level has it kept ([`Failure::kept`]).
+    /// Converts the outcome to the form that the cluster's level stores ([`Failure::kept`]).
     #[must_use]
     pub(crate) fn kept(self, catalog: &Catalog) -> Outcome {
         match self {
@@ -41,7 +40,8 @@ impl Outcome {
 }
 
 impl Reply {
-    /// Appends what nodes compare of it. Words for people are no part of that, where the cluster's level has it so.
+    /// Appends the part of the reply that nodes compare. Failure messages are excluded if the cluster's level allows
+    /// it.
     pub(crate) fn compared(&self, catalog: &Catalog, out: &mut Vec<u8>) {
         match &self.outcome {
             Outcome::Failed(failure) if catalog.has(Feature::WordlessDigests) => {

@@ -1,7 +1,8 @@
-//! Who serves the clients of a cluster: the cluster itself, or another one that has taken over.
+//! Tracks which cluster serves this cluster's clients: this one, or another one that has taken over.
 //!
-//! The log of the one that serves decides. Behind a fence nothing that clients ask for is applied; then it hands over, for good, or the fence
-//! is lifted. Whatever a leader had appended behind the fence is void, and those who took it in send it again after the decision.
+//! The log of the serving cluster decides. After a fence entry, no client requests are applied until the cluster either
+//! hands over permanently or lifts the fence. Requests that a leader appended after the fence have no effect, and the
+//! nodes that received them resend them after the decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,16 +10,16 @@ use crate::machine::{Machine, Output, Stop, World};
 use crate::refusal::refused;
 use crate::{Body, Catalog, ChangeId, ClusterId, Decision, Index, TimeMs, change, limits, record, variants};
 
-/// Who serves, and for whom else.
+/// The cluster's serving state, and its relations to other clusters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Service {
-    /// Who does.
     pub serving: Serving,
-    /// Clusters that this one has taken over from: their clients are its own.
+    /// The clusters that this cluster has taken over from, and whose clients it now serves.
     pub predecessors: BTreeSet<ClusterId>,
-    /// How often this was in doubt. What a node took in before a fence never goes into the log behind it.
+    /// The number of times that serving has been interrupted. A request that a node accepted before a fence never
+    /// enters the log after it.
     pub fences: u64,
-    /// Other clusters that may take over from this one, and where their nodes serve HTTP.
+    /// The other clusters that may take over from this one.
     pub heirs: Heirs,
 }
 record!(Service {
@@ -28,39 +29,37 @@ record!(Service {
     heirs
 });
 
-/// Clusters, and where their nodes serve HTTP.
+/// The HTTP addresses of the nodes of each cluster.
 pub type Heirs = BTreeMap<ClusterId, Vec<String>>;
 
-/// Who serves the clients of a cluster.
+/// The cluster that serves this cluster's clients, if any.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Serving {
-    /// The cluster itself.
+    /// This cluster serves.
     #[default]
     Here,
-    /// Nobody, until it is decided whether another cluster does.
-    Fenced {
-        /// For which one.
-        fence: Fence,
-    },
-    /// Another cluster.
+    /// No cluster serves until it is decided whether another cluster takes over.
+    Fenced { fence: Fence },
+    /// Another cluster serves.
     HandedOver {
-        /// The fence behind which it did.
+        /// The fence at which the other cluster took over.
         fence: Fence,
-        /// By which entry.
+        /// The index of the entry that committed the handover.
         index: Index,
     },
-    /// The cluster itself, once it has all that another one had.
+    /// This cluster will serve once it has received all data of another cluster.
     TakingOver {
-        /// The change by which it does.
+        /// The takeover's change.
         change: ChangeId,
     },
-    /// Nobody, until it is known whether another cluster has taken over: what this one holds may be from before that.
+    /// No cluster serves until it is known whether another cluster has taken over. This cluster's state may predate
+    /// such a takeover.
     Doubtful {
-        /// Those that may have, and have not said yet.
+        /// The clusters that may have taken over, and have not yet responded.
         unheard: Heirs,
-        /// From which cluster it may have: this one, or the one whose backup this one began with.
+        /// The cluster that they may have taken over from: this one, or the one from whose backup it was restored.
         own: ClusterId,
-        /// Since which entry.
+        /// The index at which this state began.
         index: Index,
     },
 }
@@ -72,18 +71,18 @@ variants!(Serving {
     5 Doubtful { unheard, own, index },
 });
 
-/// Where a cluster stops for another one.
+/// The point at which a cluster stops serving, so that another cluster can take over.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fence {
-    /// The entry: nothing that clients ask for is applied behind it.
+    /// The index of the fence entry. No client requests are applied after it.
     pub index: Index,
-    /// The other cluster.
+    /// The cluster that is taking over.
     pub to: ClusterId,
-    /// The change there that takes over.
+    /// The takeover's change in that cluster.
     pub change: ChangeId,
-    /// Where its nodes serve HTTP.
+    /// The HTTP addresses of that cluster's nodes.
     pub addresses: Vec<String>,
-    /// The log time at which the fence is lifted, if nothing was decided.
+    /// The log time at which the fence is lifted if the handover has not been committed.
     pub until: TimeMs,
 }
 record!(Fence {
@@ -94,43 +93,44 @@ record!(Fence {
     until
 });
 
-/// What a cluster that takes over asks of the one that serves.
+/// A request to the serving cluster from a cluster that is taking over.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandOver {
-    /// The other cluster.
+    /// The cluster that is taking over.
     pub to: ClusterId,
-    /// The change there that takes over.
+    /// The takeover's change in that cluster.
     pub change: ChangeId,
-    /// What is to be done.
     pub step: HandoverStep,
 }
 record!(HandOver { to, change, step });
 
-/// A step of handing over. Each may be asked for again, and is then answered as before.
+/// A step of a handover. Steps are idempotent: a retry receives the same response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HandoverStep {
-    /// Stop here.
+    /// Stops serving at this entry.
     Fence {
-        /// Where the other cluster's nodes serve HTTP.
+        /// The HTTP addresses of the other cluster's nodes.
         addresses: Vec<String>,
-        /// For how many milliseconds of log time at most.
+        /// The maximum duration of the fence, in log time.
         hold_ms: u64,
     },
-    /// The other cluster serves from now on.
+    /// Commits the handover. The other cluster serves from now on.
     Commit {
-        /// The fence that it has come up to.
+        /// The index of the fence that the other cluster has caught up to.
         fence: Index,
     },
-    /// This one serves on.
+    /// Lifts the fence, so that this cluster resumes serving.
     Lift {
-        /// The fence that is lifted; none: any.
+        /// The index of the fence to lift. `None` matches any fence.
         fence: Option<Index>,
     },
-    /// This one serves again, since the other one is lost with all that it has taken since.
+    /// Resumes serving because the other cluster is lost, together with all writes that it has accepted since the
+    /// handover.
     Reopen,
-    /// The other cluster may take over some day: where this one has lost entries by then, it asks there who serves.
+    /// Registers the other cluster as a possible successor. If this cluster later loses entries, it asks that cluster
+    /// which of them is serving.
     Announce {
-        /// Where the other cluster's nodes serve HTTP; none: it will not after all.
+        /// The HTTP addresses of the other cluster's nodes. An empty list removes the registration.
         addresses: Vec<String>,
     },
 }
@@ -143,7 +143,8 @@ variants!(HandoverStep {
 });
 
 impl Serving {
-    /// Whether the same cluster serves since the same entry, wherever its nodes are by now.
+    /// Returns whether the same cluster has been serving since the same entry as in `before`, ignoring changes of its
+    /// addresses.
     #[must_use]
     pub(crate) fn is_still(&self, before: &Serving) -> bool {
         match (self, before) {
@@ -160,7 +161,7 @@ impl Serving {
 }
 
 impl Service {
-    /// Where the cluster that has taken over is reached.
+    /// Returns the fence of the completed handover, which has the addresses of the cluster that took over.
     #[must_use]
     pub fn successor(&self) -> Option<&Fence> {
         match &self.serving {
@@ -169,7 +170,7 @@ impl Service {
         }
     }
 
-    /// Clusters that have taken over, or may have.
+    /// Returns the clusters that have taken over, or may have.
     #[must_use]
     pub fn others(&self) -> Heirs {
         match &self.serving {
@@ -179,7 +180,8 @@ impl Service {
         }
     }
 
-    /// Entries of `own` may be lost: where another cluster may have taken over behind them, nobody serves until that is known.
+    /// Records that entries of the cluster `own` may have been lost. If those entries could have contained a handover,
+    /// stops serving until that is resolved.
     pub(crate) fn doubt(&mut self, own: ClusterId, index: Index) {
         if let (false, Serving::Here | Serving::Fenced { .. }) = (self.heirs.is_empty(), &self.serving) {
             let unheard = self.heirs.clone();
@@ -188,7 +190,7 @@ impl Service {
         }
     }
 
-    /// As a new cluster begins with what was of `own`.
+    /// Returns the initial state of a cluster that is restored from a backup of the cluster `own`.
     #[must_use]
     pub(crate) fn refounded(self, own: ClusterId) -> Service {
         let (heirs, own) = match self.serving {
@@ -203,19 +205,20 @@ impl Service {
         service
     }
 
-    /// Whether another cluster has what clients wrote last, or may have, and does not serve on for certain.
+    /// Returns whether the clients' latest writes may be in another cluster that is not known to continue serving.
     #[must_use]
     pub fn is_behind(&self) -> bool {
         matches!(self.serving, Serving::TakingOver { .. } | Serving::Doubtful { .. })
     }
 
-    /// Whether a read shows all that clients had written when it was asked, which began where there were so many fences.
+    /// Returns whether a read reflects all writes that preceded it. `fences` is the value of [`Service::fences`] when
+    /// the read began.
     #[must_use]
     pub fn is_latest(&self, fences: u64) -> bool {
         self.fences == fences && !self.is_behind()
     }
 
-    /// Whether what clients ask for has to wait.
+    /// Returns whether client requests must wait until it is decided which cluster serves.
     #[must_use]
     pub fn is_undecided(&self) -> bool {
         !matches!(self.serving, Serving::Here | Serving::HandedOver { .. })
@@ -223,7 +226,7 @@ impl Service {
 }
 
 impl Catalog {
-    /// Where its members serve HTTP.
+    /// Returns the HTTP addresses of all members.
     #[must_use]
     pub fn http_addresses(&self) -> Vec<String> {
         let members = self.voters.iter().chain(&self.learners);
@@ -231,15 +234,15 @@ impl Catalog {
         nodes.map(|node| node.http_address.clone()).collect()
     }
 
-    /// Whether this cluster takes what clients ask for.
+    /// Returns whether this cluster is serving client requests.
     #[must_use]
     #[inline]
     pub fn serves(&self) -> bool {
         matches!(self.cluster.service.serving, Serving::Here)
     }
 
-    /// Whether an entry has to wait until it is decided who serves: what clients ask for, and what changes applications, since the other
-    /// cluster would not know of it.
+    /// Returns whether an entry must wait until it is decided which cluster serves. This applies to client requests,
+    /// and to application changes, which the other cluster would miss.
     #[must_use]
     pub fn holds_up(&self, body: &Body) -> bool {
         match &self.cluster.service.serving {
@@ -251,7 +254,7 @@ impl Catalog {
 }
 
 impl Machine {
-    /// Requests behind a fence.
+    /// Advances past a request entry that follows a fence, without applying it.
     pub(crate) fn pass_by(&mut self, index: Index, time: TimeMs) -> Output {
         self.advance_time(time);
         self.trail.clear();
@@ -261,13 +264,13 @@ impl Machine {
         Output::Void
     }
 
-    /// Why an entry is not applied now, if it is one that has to wait until it is decided who serves.
+    /// Returns a refusal if the entry must wait until it is decided which cluster serves.
     pub(crate) fn not_serving(&self, body: &Body) -> Option<Decision> {
         let reason = "this cluster does not serve now: nothing was done";
         self.catalog.holds_up(body).then(|| refused("not_serving", reason))
     }
 
-    /// Takes a step of handing over, or says why not.
+    /// Applies or refuses a step of a handover.
     pub(crate) fn hand_over(&mut self, index: Index, asked: HandOver, world: &mut World<'_>) -> Result<Decision, Stop> {
         let at = (index, self.position.time);
         let others = self.catalog.cluster.service.others();
@@ -280,8 +283,9 @@ impl Machine {
         }
     }
 
-    /// Serves again, though the other cluster is lost. What it has done since is not known here, so nothing that may have been done there is
-    /// done again: a repeated command is told that its session has expired, and a timer that was due meanwhile does not run.
+    /// Resumes serving after the other cluster has been lost. Its activity since the handover is unknown, so anything
+    /// that it may have executed must not run again. All sessions are therefore expired, and timers that became due in
+    /// the meantime are deleted.
     fn reopen(&mut self, at: (Index, TimeMs), others: &Heirs, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
@@ -340,7 +344,7 @@ fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: HandO
             "handed_over",
             "this cluster has handed over already, and there is no way back but the same way from there",
         ),
-        // It is lifted, or never was there.
+        // The fence has already been lifted, or never existed.
         (HandoverStep::Lift { .. }, _) => Decision::Done { index },
         (HandoverStep::Commit { .. }, _) => {
             let reason = "the fence was lifted before that, and this cluster serves on: take over anew";
@@ -378,7 +382,7 @@ fn announce(catalog: &mut Catalog, index: Index, (to, addresses): (ClusterId, Ve
     Decision::Done { index }
 }
 
-/// Stops for another cluster, or says where it has already.
+/// Sets a fence for another cluster. If the fence already exists, returns its index.
 fn stop_for(catalog: &mut Catalog, asked: Fence, serving: Serving) -> Decision {
     let is_its = |fence: &Fence| fence.to == asked.to && fence.change == asked.change;
     let is_free = catalog.takeover().is_none();
@@ -392,7 +396,7 @@ fn stop_for(catalog: &mut Catalog, asked: Fence, serving: Serving) -> Decision {
             Decision::Done { index }
         }
         Serving::Fenced { fence } if is_its(&fence) => Decision::Done { index: fence.index },
-        // Its nodes are others by now; or it has lost that it took over, and does so again.
+        // The other cluster's addresses have changed, or it has lost the record of its takeover and is repeating it.
         Serving::HandedOver { fence, index } if fence.to == asked.to => {
             let at = fence.index;
             let Fence { change, addresses, .. } = asked;
@@ -411,7 +415,8 @@ fn stop_for(catalog: &mut Catalog, asked: Fence, serving: Serving) -> Decision {
     }
 }
 
-/// Another cluster says who serves, in answer to what was asked since the doubt arose; none: that is not what it says.
+/// Applies another cluster's response to the question of which cluster serves. Returns `None` if the entry is not a
+/// response for the current unresolved period.
 fn settle_doubt(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: &HandOver) -> Option<Decision> {
     let (id, service) = (catalog.cluster.id, &mut catalog.cluster.service);
     let Serving::Doubtful {

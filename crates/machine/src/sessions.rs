@@ -1,4 +1,4 @@
-//! Sessions: how a repeated request is known, and answered as the first one was.
+//! Sessions, which detect a retried request and return its original reply.
 
 mod replies;
 mod request_hash;
@@ -12,21 +12,22 @@ pub(crate) use request_hash::RequestHash;
 use crate::codec::{Codec, Error, Reader};
 use crate::{Claim, Reply, Sequence, SessionId, StateError, StateRead, TimeMs, limits};
 
-/// One client's requests, as far as they are remembered.
+/// The retained state of one client's requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Session {
     used: TimeMs,
-    /// Replies below are forgotten: a request below is never applied.
+    /// The lowest sequence number that is accepted. Replies below it have been discarded, so a request below it is
+    /// never applied.
     floor: Sequence,
     highest: Sequence,
-    /// Bytes of the replies.
+    /// The accounted size of the cached replies.
     bytes: u64,
     replies: Replies,
-    /// Whose it is; none: that of whoever knows its id.
+    /// The principal that owns the session. If `None`, any client that knows the id may use it.
     owner: Option<String>,
 }
 
-/// Whose it is stands behind what every format has, where it is anybody's.
+/// The owner is an optional trailing field, so sessions without one have the same encoding in every format.
 impl Codec for Session {
     fn encode(&self, out: &mut Vec<u8>) {
         self.used.encode(out);
@@ -54,18 +55,18 @@ impl Codec for Session {
     }
 }
 
-/// What is known of a request.
+/// The result of looking up a request in its session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// Never seen: apply it, and [`Sessions::remember`] the reply.
+    /// The request is new. Apply it, and pass the reply to [`Sessions::remember`].
     New,
-    /// Applied before, with this reply.
+    /// The request has already been applied, with this reply.
     Repeat(Reply),
-    /// Another request was answered under that sequence: this one is neither new nor a repeat.
+    /// A different request has already used the sequence number.
     Other,
-    /// It cannot be known whether it was applied: it must not be now.
+    /// It is unknown whether the request has been applied, so it must not be applied now.
     Expired,
-    /// The session is not that of whoever asks.
+    /// The session belongs to another principal.
     Anothers,
 }
 
@@ -73,13 +74,13 @@ pub(crate) enum Known {
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     open: BTreeMap<SessionId, Session>,
-    /// Bytes of the replies of all.
+    /// The total accounted size of all sessions' replies.
     bytes: u64,
     dirty: BTreeSet<SessionId>,
 }
 
 impl Sessions {
-    /// Opens a session and forgets those that have been idle for too long, or are too many.
+    /// Opens a session. First evicts idle sessions, and the least recently used ones if the limit has been reached.
     pub(crate) fn open(&mut self, id: SessionId, owner: Option<String>, now: TimeMs) {
         let idle: Vec<SessionId> = self
             .open
@@ -103,7 +104,8 @@ impl Sessions {
         self.dirty.insert(id);
     }
 
-    /// What is known of the request that `claim` names, of whoever is called so. Without a hash any request under a used sequence is a repeat.
+    /// Looks up a request by its idempotency key and its caller's name. Without a request hash, any request that reuses
+    /// a sequence number counts as a retry.
     pub(crate) fn look_up(
         &mut self,
         (claim, caller): (&Claim, Option<&str>),
@@ -132,7 +134,8 @@ impl Sessions {
         }
     }
 
-    /// Keeps the reply to a request that was [`Known::New`], and lets go of those that nobody will ask for again.
+    /// Caches the reply to a request that was [`Known::New`], and discards the replies that are settled or exceed the
+    /// limits.
     pub(crate) fn remember(&mut self, claim: &Claim, request: Option<RequestHash>, reply: Reply) {
         let Some(session) = self.open.get_mut(&claim.session) else {
             return;
@@ -142,7 +145,7 @@ impl Sessions {
         session.bytes += reply_bytes(&reply, request.is_some());
         session.replies.insert(claim.sequence, reply, request);
         let window = Sequence(session.highest.0.saturating_sub(limits::SESSION_WINDOW - 1));
-        // What the client calls settled can at most be what it has asked for.
+        // A client cannot settle sequence numbers beyond its current request.
         let settled = claim.settled.min(claim.sequence);
         session.shrink(window.max(settled), limits::SESSION_REPLY_BYTES_MAX);
         self.bytes = self.bytes - before + session.bytes;
@@ -151,21 +154,21 @@ impl Sessions {
         }
     }
 
-    /// Those from there on, in order.
+    /// Returns the sessions from `start` on, in order of id.
     pub(crate) fn behind(&self, start: Bound<SessionId>) -> impl Iterator<Item = (SessionId, &Session)> {
         let range = self.open.range((start, Bound::Unbounded));
         range.map(|(id, session)| (*id, session))
     }
 
-    /// Whether there is one of that id.
+    /// Returns whether the session exists.
     pub(crate) fn has(&self, id: SessionId) -> bool {
         self.open.contains_key(&id)
     }
 
-    /// Takes in a session of another cluster, as [`Session::carried`] gave it.
+    /// Imports a session of another cluster, in the encoding of [`Session::carried`].
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the session cannot be decoded.
     pub(crate) fn adopt(&mut self, id: SessionId, session: &[u8], now: TimeMs) -> Result<(), Error> {
         let mut session = Session::from_bytes(session)?;
         session.used = now;
@@ -178,18 +181,18 @@ impl Sessions {
         Ok(())
     }
 
-    /// Forgets all.
+    /// Removes all sessions.
     pub(crate) fn forget_all(&mut self) {
         let all: Vec<SessionId> = self.open.keys().copied().collect();
         all.into_iter().for_each(|id| self.forget(id));
     }
 
-    /// How many are open.
+    /// Returns the number of open sessions.
     pub(crate) fn count(&self) -> usize {
         self.open.len()
     }
 
-    /// Lets go of the one unused for longest.
+    /// Evicts the least recently used session.
     fn forget_oldest(&mut self) {
         let oldest = self
             .open
@@ -204,7 +207,7 @@ impl Sessions {
         self.dirty.insert(id);
     }
 
-    /// The rows that have changed since they were last taken: none for a session that is gone.
+    /// Returns the rows that have changed since the last call. The value of a removed session is `None`.
     pub(crate) fn take_dirty(&mut self) -> Vec<(SessionId, Option<Vec<u8>>)> {
         std::mem::take(&mut self.dirty)
             .into_iter()
@@ -212,7 +215,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Reads all rows back.
+    /// Loads all sessions from the system table.
     pub(crate) fn load(rows: &dyn StateRead) -> Result<Sessions, StateError> {
         let mut sessions = Sessions::default();
         for (id, session) in crate::machine::system_rows::<Session>(rows, crate::machine::SESSION_PREFIX)? {
@@ -224,12 +227,12 @@ impl Sessions {
 }
 
 impl Session {
-    /// As it goes to another cluster: without its oldest replies, if they are too large.
+    /// Encodes the session for transfer to another cluster, omitting its oldest replies if it is too large.
     pub(crate) fn carried(&self) -> Vec<u8> {
         let mut bytes = self.to_bytes();
         let (mut session, mut most) = (self.clone(), self.bytes);
         while bytes.len() as u64 > limits::CARRIED_REPLY_BYTES_MAX {
-            // What a reply is reckoned at may be less than it takes.
+            // A reply's accounted size may be less than its encoded size, so halve the limit until the encoding fits.
             most /= 2;
             session.shrink(session.floor, most);
             bytes = session.to_bytes();
@@ -237,8 +240,8 @@ impl Session {
         bytes
     }
 
-    /// Lets go of the replies below `floor`, and of the oldest as long as there are too many bytes of them; with a reply
-    /// goes the right to repeat its request.
+    /// Discards the replies below `floor`, and then the oldest replies until at most `bytes_max` remain. A request
+    /// whose reply was discarded can no longer be retried.
     fn shrink(&mut self, floor: Sequence, bytes_max: u64) {
         self.floor = self.floor.max(floor);
         while let Some(kept) = self.replies.first() {
@@ -252,15 +255,17 @@ impl Session {
     }
 }
 
-/// What the words of a failure are reckoned at.
+/// The accounted size of a failure, regardless of its message.
 const FAILURE_BYTES: usize = 256;
 
 fn is_idle(session: &Session, now: TimeMs) -> bool {
     now.0.saturating_sub(session.used.0) > limits::SESSION_IDLE_MS_MAX
 }
 
-/// What a reply is reckoned at: its own bytes, and what it costs to keep it. Words for people count the same whatever they are, but
-/// for replies of level 1, which were kept without their requests: another binary may have others, and must forget the same.
+/// Returns the accounted size of a reply: its own bytes plus a fixed overhead.
+///
+/// Failures have a fixed size, because binaries with different messages must evict the same replies. Replies of level
+/// 1, which have no request hash, are the exception and count their message.
 fn reply_bytes(reply: &Reply, has_request: bool) -> u64 {
     let own = match &reply.outcome {
         crate::Outcome::Failed(_) if has_request => FAILURE_BYTES,
@@ -305,7 +310,7 @@ mod tests {
         assert_eq!(known(&mut sessions, hash(b"one")), Known::Repeat(reply(1)));
         assert_eq!(known(&mut sessions, hash(b"two")), Known::Other);
         assert_eq!(known(&mut sessions, None), Known::Repeat(reply(1)), "as before level 2");
-        // Answered before the level was raised: nobody can tell.
+        // A reply from before the level was raised has no hash, so reuse cannot be detected.
         sessions.remember(&claim(2, 1), None, reply(2));
         assert_eq!(
             sessions.look_up((&claim(2, 1), None), hash(b"two"), TimeMs(1)),
@@ -323,7 +328,7 @@ mod tests {
             look_up(&mut sessions, &claim(2, 1), TimeMs(2)),
             Known::Repeat(reply(20))
         );
-        // An earlier one that was overtaken is still new.
+        // An earlier request that arrives late is still new.
         assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(3)), Known::New);
     }
 

@@ -1,33 +1,35 @@
-//! Settings that hold for the cluster as a whole. Where one is not set, each node goes by its own flags.
+//! Cluster-wide settings. If a setting is not set, each node uses its own flag.
 
 use std::ops::RangeInclusive;
 
 use crate::refusal::refused;
 use crate::{Catalog, Decision, Index, numbered, record};
 
-/// What can be set.
+/// A cluster-wide setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Setting {
-    /// Bytes of each stream that are kept at least, while older events go; 0: all.
+    /// The number of bytes that each stream retains when older events are trimmed. 0 retains everything.
     StreamRetainBytes,
-    /// Hours for which events are kept; 0: for ever.
+    /// The number of hours for which events are retained. 0 retains them indefinitely.
     StreamRetainHours,
-    /// Bytes of entries after which a node makes its next snapshot.
+    /// The size of the new log entries that triggers a node's next snapshot.
     SnapshotLogBytes,
-    /// Seconds between two looks at everything on a node's disk, and between two comparisons of the members.
+    /// The interval between scrubs of a node's disk, and between digest comparisons.
     ScanSeconds,
-    /// Since when the nodes are restarted one after the other, milliseconds since the Unix epoch, for everybody to see. No node has a
-    /// flag for it.
+    /// The start time of the current rolling restart, in milliseconds since the Unix epoch. It is informational, and
+    /// has no corresponding flag.
     RollingSince,
-    /// Seconds after which voters that do not answer are taken out, if more of the others may fail then; 0: never.
+    /// The time after which unresponsive voters are removed, provided that this improves fault tolerance. 0 disables
+    /// removal.
     RemoveDeadSeconds,
-    /// Requests a second that a principal may send to one node; 0: any number.
+    /// The maximum requests per second from a principal to one node. 0 means unlimited.
     PrincipalRequests,
-    /// Connections that a principal may have to one node; 0: any number.
+    /// The maximum number of connections from a principal to one node. 0 means unlimited.
     PrincipalConnections,
-    /// Bytes of requests that a principal may have waiting at one node; 0: any number.
+    /// The maximum size of a principal's queued requests on one node. 0 means unlimited.
     PrincipalBytes,
-    /// Partitions of a topic that is created when a client of Kafka's first asks for it; 0: none is.
+    /// The partition count of a topic that is created automatically when a Kafka client first requests it. 0 disables
+    /// automatic creation.
     TopicAutoPartitions,
 }
 numbered!(Setting {
@@ -44,7 +46,7 @@ numbered!(Setting {
 });
 
 impl Setting {
-    /// All of them.
+    /// All settings.
     pub const ALL: [Setting; 10] = [
         Setting::StreamRetainBytes,
         Setting::StreamRetainHours,
@@ -58,7 +60,7 @@ impl Setting {
         Setting::TopicAutoPartitions,
     ];
 
-    /// As the flag of a node that has the same meaning.
+    /// Returns the setting's name, which is also the name of the corresponding flag.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -75,13 +77,13 @@ impl Setting {
         }
     }
 
-    /// The one of that name.
+    /// Returns the setting called `name`.
     #[must_use]
     pub fn named(name: &str) -> Option<Setting> {
         Setting::ALL.into_iter().find(|setting| setting.name() == name)
     }
 
-    /// What it may be.
+    /// Returns the range of valid values.
     #[must_use]
     pub fn range(self) -> RangeInclusive<u64> {
         match self {
@@ -99,17 +101,16 @@ impl Setting {
     }
 }
 
-/// Sets one for the cluster, or leaves it to the nodes' flags again.
+/// Sets a cluster-wide setting, or clears it so that the nodes' flags apply again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeSetting {
-    /// Which.
     pub setting: Setting,
-    /// To what; none: it is not set any more.
+    /// The new value, or `None` to clear the setting.
     pub value: Option<u64>,
 }
 record!(ChangeSetting { setting, value });
 
-/// Sets it, or says why not.
+/// Changes a setting. Refuses a value that is out of range.
 pub(crate) fn change(catalog: &mut Catalog, index: Index, asked: &ChangeSetting) -> Decision {
     let ChangeSetting { setting, value } = asked;
     let range = setting.range();

@@ -1,38 +1,39 @@
-//! An entry that is passed by, since the program fails at it and no node could ever get past it.
+//! Skipping an entry that the server fails to apply, and that would otherwise block every node.
 //!
-//! The decision lies in the log behind the entry, so it is read when it is committed, before the entry is applied. A node
-//! that has applied the entry meets the decision in its place, and has gone another way than the log says.
+//! The decision to skip is a later entry of the log. A node therefore reads it as soon as it is committed, before
+//! applying the skipped entry. A node that has already applied that entry detects its divergence when it reaches the
+//! decision.
 
 use crate::codec::{Codec, Reader};
 use crate::entry::Head;
 use crate::machine::{Machine, Output, Stop};
 use crate::{Body, Cause, Decision, Digest, ENTRY_FORMAT, Entry, Index, Level, Outcome, Reply, TimeMs, limits, record};
 
-/// The number of this kind of entry.
+/// The kind number of [`Body::SkipEntry`].
 pub(crate) const SKIP_ENTRY: u64 = 25;
 
-/// The operators' decision that an entry is passed by on every node.
+/// An operator's decision that every node skips an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SkipEntry {
-    /// Which; it lies before this decision.
+    /// The index of the entry to skip. It must precede this decision.
     pub entry: Index,
-    /// Why, for whoever asks for it later.
+    /// The reason, which is recorded for later reference.
     pub reason: String,
 }
 record!(SkipEntry { entry, reason });
 
-/// What is kept, for ever, of an entry that was passed by.
+/// The permanent record of a skipped entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Skipped {
-    /// The entry that holds the decision.
+    /// The index of the entry that contains the decision.
     pub by: Index,
-    /// Log time of the entry that was passed by.
+    /// The log time of the skipped entry.
     pub time: TimeMs,
-    /// Digest of its bytes.
+    /// The digest of the skipped entry's bytes.
     pub digest: Digest,
-    /// How many commands it held; none: a control entry.
+    /// The number of commands in the entry, or `None` for a control entry.
     pub commands: Option<u64>,
-    /// Why.
+    /// The reason that the operator gave.
     pub reason: String,
 }
 record!(Skipped {
@@ -43,10 +44,10 @@ record!(Skipped {
     reason
 });
 
-/// The decision to pass an entry by, if that is what an entry's bytes hold.
+/// Returns the skip decision in an encoded entry, if it contains one.
 #[must_use]
 pub fn skip_in(payload: &[u8]) -> Option<SkipEntry> {
-    // Every committed entry is looked at: the kind is enough to tell nearly all of them away.
+    // This runs for every committed entry, so rule out most entries by their kind before decoding them.
     let mut reader = Reader::new(payload);
     if reader.byte() != Ok(ENTRY_FORMAT) || !matches!(reader.varint(), Ok(SKIP_ENTRY | Body::ASKED)) {
         return None;
@@ -58,12 +59,12 @@ pub fn skip_in(payload: &[u8]) -> Option<SkipEntry> {
 }
 
 impl Machine {
-    /// Passes the entry at `index` by, which must be the one after [`Machine::applied`]: the decision `skip` stands in
-    /// entry `by`. Each of its commands is answered with a failure of its own, also to a repeat.
+    /// Skips the entry at `index`, which must directly follow [`Machine::applied`]. `skip` is the decision, and `by` is
+    /// the index of its entry. Each command of the skipped entry fails, and a retry receives the same failure.
     ///
     /// # Errors
-    /// [`Stop::Park`] at a level that is not known here, as [`Machine::apply`]; [`Stop::Halt`] where the decision is about another
-    /// entry.
+    /// Returns [`Stop::Park`] if this node does not support the cluster's level, like [`Machine::apply`]. Returns
+    /// [`Stop::Halt`] if the decision is for a different entry.
     pub fn skip(
         &mut self,
         index: Index,
@@ -81,7 +82,7 @@ impl Machine {
             )));
         }
         let mut reader = Reader::new(payload);
-        // The program failed at it: what it holds may be what cannot be read.
+        // Ignore decoding errors, because they may be the reason why the entry is being skipped.
         let head = Head::read(&mut reader).ok().flatten();
         let requests = head.and_then(|head| Some((head.time, head.requests(&mut reader).ok()?)));
         let time = requests.as_ref().map_or_else(
@@ -125,7 +126,8 @@ impl Machine {
         Ok(output)
     }
 
-    /// The decision in its place in the log, where nothing is left to be done.
+    /// Applies the entry that contains a skip decision. The skip has already happened, so this only checks for
+    /// divergence.
     pub(crate) fn skip_decided(&self, index: Index, skip: &SkipEntry) -> Result<Decision, Stop> {
         let entry = skip.entry;
         if entry >= index {
@@ -145,10 +147,10 @@ impl Machine {
 }
 
 impl SkipEntry {
-    /// Whether the log takes it.
+    /// Checks the reason against its size limit.
     ///
     /// # Errors
-    /// What is too large, for people.
+    /// Returns a human-readable message that states the limit.
     pub fn check_size(&self) -> Result<(), String> {
         match self.reason.len() <= limits::REASON_BYTES_MAX {
             true => Ok(()),
@@ -171,7 +173,7 @@ mod tests {
         }
     }
 
-    /// A machine that stands before entry 7, with a session.
+    /// Returns a state machine that has one session, and whose next entry is 7.
     fn machine() -> Machine {
         let mut machine = Machine::default();
         machine.sessions.open(SessionId(3), None, TimeMs(1000));

@@ -1,40 +1,40 @@
-//! Where a state stands on disk, and whether its rows are what they should be.
+//! The metadata of a checkpoint, and the checksums that verify its rows.
 
 use std::collections::BTreeMap;
 
 use crate::machine::{NODE_TABLE, POSITION_KEY, Position, SYSTEM_TABLE, system_row};
 use crate::{Index, Offset, Row, RowHash, StateDigest, StateError, StateRead, TableId, record};
 
-/// Where a state stands on disk, and what its rows must sum up to.
+/// The position of the state on disk, and the digest that its rows must match.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Standing {
-    /// Applied so far.
+    /// The last applied index.
     pub applied: Index,
-    /// The digest as of then.
+    /// The digest as of `applied`.
     pub digest: StateDigest,
-    /// Where each stream ends.
+    /// The end offset of each stream.
     pub streams: BTreeMap<String, Offset>,
 }
 
-/// Adds up rows as they lie on disk, to be compared with what their [`Standing`] says.
+/// The sums of the hashes of the rows on disk, for comparison with their [`Standing`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RowSums {
-    /// Of the rows that the digest speaks of.
+    /// The sum for the rows that the digest covers.
     pub digested: u128,
-    /// Of the machine's own.
+    /// The sum for the system rows.
     pub system: u128,
-    /// How many of both.
+    /// The number of rows in both sums.
     pub rows: u64,
 }
 record!(RowSums { digested, system, rows });
 
 impl RowSums {
-    /// One more row is there. A node's own rows do not count.
+    /// Adds a row to the sums. Node-local rows are ignored.
     pub fn add(&mut self, table: TableId, key: &[u8], row: &Row) {
         self.change(table, key, row, u128::wrapping_add, 1);
     }
 
-    /// One row is there no more.
+    /// Removes a row from the sums.
     pub fn remove(&mut self, table: TableId, key: &[u8], row: &Row) {
         self.change(table, key, row, u128::wrapping_sub, -1);
     }
@@ -51,10 +51,10 @@ impl RowSums {
 }
 
 impl Standing {
-    /// As the rows say; none where no checkpoint was ever written.
+    /// Reads the metadata from the system table. Returns `None` if no checkpoint has been written.
     ///
     /// # Errors
-    /// The disk failed, or the row cannot be read.
+    /// Fails on an I/O error, or if the row cannot be decoded.
     pub fn of(rows: &dyn StateRead) -> Result<Option<Standing>, StateError> {
         let position: Option<Position> = system_row(rows, POSITION_KEY)?;
         Ok(position.map(|position| Standing {

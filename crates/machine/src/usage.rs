@@ -1,5 +1,5 @@
-//! Which commands clients send, in which version of their payload: how often, and when last. What a version may drop can be
-//! seen from it.
+//! Usage statistics: how often clients have sent each command and payload version, and when they last did. They show
+//! which commands a new version can safely drop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +7,16 @@ use crate::codec::Codec;
 use crate::machine::{SYSTEM_TABLE, USAGE_PREFIX};
 use crate::{StateError, StateRead, TimeMs, record};
 
-/// How often commands of one name and payload version were run, and when last.
+/// The usage of one command and payload version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Usage {
-    /// The application.
     pub application: String,
-    /// The command.
     pub command: String,
-    /// The version of its payload.
+    /// The version of the command's payload.
     pub version: u16,
-    /// How many were run, refused and failed ones too, and repeats of one that was run not again.
+    /// The number of commands that have run, including refused and failed ones. Deduplicated retries are not counted.
     pub count: u64,
-    /// Log time of the last.
+    /// The log time of the most recent command.
     pub last: TimeMs,
 }
 record!(Usage {
@@ -41,21 +39,21 @@ impl Usage {
             version,
             ..
         } = self;
-        // No name holds a slash.
+        // Names contain no slash, so keys are unique.
         [USAGE_PREFIX, format!("{application}/{command}/{version}").as_bytes()].concat()
     }
 }
 
-/// Most commands are of one of the last few kinds; so many are looked through before the map is.
+/// The size of the cache of recently counted commands. Most commands match one of them, which avoids a map lookup.
 const RECENT: usize = 8;
 
-/// The counts with what has changed since they were last saved.
+/// The usage counts, and the set of counts that have changed since the last save.
 #[derive(Debug, Default)]
 pub(crate) struct KeptUsage {
     kept: BTreeMap<Vec<u8>, Usage>,
-    /// Counted since they were last added to `kept`; each with what was counted since then alone.
+    /// The increments that have not yet been added to the totals.
     recent: Vec<Usage>,
-    /// Where in `recent` the last one was found.
+    /// The position in `recent` of the last match.
     at: usize,
     dirty: BTreeSet<Vec<u8>>,
 }
@@ -84,7 +82,7 @@ impl KeptUsage {
         }
     }
 
-    /// Counts a command that a version in force takes, so that there are never more kinds than manifests name.
+    /// Counts a command. The active version must accept it, so that the manifests bound the number of counters.
     pub(crate) fn count(&mut self, application: &str, command: &str, version: u16, now: TimeMs) {
         let found = self
             .recent
@@ -112,7 +110,7 @@ impl KeptUsage {
         }
     }
 
-    /// Adds what was counted of late to what is kept.
+    /// Adds the recent increments to the totals.
     fn settle(&mut self) {
         for one in self.recent.drain(..) {
             let key = one.key();
@@ -125,7 +123,7 @@ impl KeptUsage {
         self.at = 0;
     }
 
-    /// What an application's clients have sent, by command and version.
+    /// Returns an application's usage, by command and version.
     pub(crate) fn of(&self, application: &str) -> Vec<Usage> {
         let mut all = self.kept.clone();
         all.retain(|_, one| one.application == application);
@@ -138,7 +136,7 @@ impl KeptUsage {
         all.into_values().collect()
     }
 
-    /// Forgets what was sent to an application.
+    /// Removes an application's usage counts.
     pub(crate) fn forget(&mut self, application: &str) {
         self.settle();
         let keys: Vec<_> = self
@@ -153,7 +151,8 @@ impl KeptUsage {
         }
     }
 
-    /// The rows that have changed since they were last taken, by key: none for those that are gone.
+    /// Returns the keys and values of the rows that have changed since the last call. The value of a removed count is
+    /// `None`.
     pub(crate) fn take_dirty(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         self.settle();
         let dirty = std::mem::take(&mut self.dirty).into_iter();
@@ -196,7 +195,7 @@ mod tests {
         assert_eq!(all.len(), RECENT + 4);
         assert_eq!(all[0], "drop@1 1 last 5");
         assert!(all.contains(&"put@7 3 last 207".to_owned()), "{all:?}");
-        // What is saved is what is shown, and is taken once.
+        // Saving does not change the reported counts, and returns each dirty row only once.
         assert_eq!(usage.take_dirty().len(), RECENT + 5);
         assert_eq!(shown(&usage, "notes"), all);
         assert!(usage.take_dirty().is_empty());

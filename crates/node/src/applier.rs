@@ -1,4 +1,4 @@
-//! Applies committed entries in order, on a thread of its own, and answers those who proposed them.
+//! The applier, which applies committed entries in order on a dedicated thread and replies to their proposers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,85 +26,85 @@ use crate::quarantine::Quarantine;
 use crate::raft::{Applied, Batch, Committed, Queue, Responder, What};
 use crate::snapshots::{Keeper, Trouble};
 
-/// The machine with its tables: written by the applier, read by many.
+/// The state machine and its tables. Only the applier writes to them, and many tasks read them.
 pub struct Held {
-    /// The machine.
+    /// The deterministic state machine.
     pub machine: Machine,
-    /// Its tables.
+    /// The state machine's tables.
     pub state: State,
 }
 
-/// All that the applier works with.
+/// The state and dependencies of the apply loop.
 pub struct Applier {
-    /// The world.
+    /// Clock, tasks and I/O.
     pub environment: Environment,
-    /// The machine with its tables.
+    /// The state machine and its tables.
     pub held: Arc<RwLock<Held>>,
-    /// Streams.
+    /// The writer for all streams.
     pub streams: Streams,
-    /// The log, for entries that the queue had no room for.
+    /// The log, from which entries are read back if they did not fit in the queue.
     pub log: Log,
-    /// How far the log is durable here.
+    /// Highest index that is durable in the local log.
     pub flushed: Arc<Progress>,
-    /// Where the results are shown.
+    /// The applied state that is published to other tasks.
     pub published: Arc<Published>,
-    /// What is to be applied.
+    /// Committed entries that are waiting to be applied.
     pub queue: Queue,
-    /// Runs commands.
+    /// The host that runs commands.
     pub applications: Host,
-    /// Converts documents.
+    /// The host that converts documents between shapes.
     pub converter: Host,
-    /// Tries versions that are to come.
+    /// The host that rehearses new versions.
     pub rehearsal: RehearsalHost,
-    /// The highest level that is known here.
+    /// Highest level that this node supports.
     pub level_max: Level,
-    /// The highest level of which the data directory says that it holds data.
+    /// Highest level recorded in the data directory.
     pub level_noted: Level,
-    /// The members as of the last entry that set them.
+    /// The membership as of the last applied membership entry.
     pub members: Option<MembersRow>,
-    /// The entry at which this node may not fail again.
+    /// Records an entry that crashed this node, so that it does not cause a crash loop.
     pub quarantine: Quarantine,
-    /// Why it is or was last parked.
+    /// The reason why the node is parked, if it is.
     pub parked_for: Option<String>,
-    /// Bytes of written rows, and time spent on entries, after which a checkpoint is due.
+    /// Thresholds that trigger a checkpoint: dirty bytes, and time spent applying entries.
     pub checkpoint_after: (usize, Duration),
-    /// What the machine's own rows sum up to on disk.
+    /// Checksums of the state machine's internal rows on disk.
     pub sums: RowSums,
-    /// Makes snapshots.
+    /// The snapshot store.
     pub keeper: Keeper,
-    /// Bytes of entries applied since the start.
+    /// Total size in bytes of the entries applied since startup.
     pub applied_bytes: Arc<AtomicU64>,
-    /// What is counted and timed.
+    /// The node's metrics.
     pub measures: Arc<Measures>,
 }
 
-/// All rows, and the entry as of which they are.
+/// A view of all rows, and the index of the last entry that it reflects.
 pub type RowsAsOf = (Index, Arc<dyn View>);
 
-/// What the applier is told beside entries.
+/// A control message for the applier.
 pub enum Order {
-    /// A checkpoint is written; or it failed.
+    /// A checkpoint has completed or failed.
     Checkpointed(Result<Done, String>),
-    /// Make a snapshot of the next checkpoint.
+    /// Create a snapshot from the next checkpoint.
     Snapshot(oneshot::Sender<Result<Arc<Header>, Trouble>>),
-    /// Check everything on disk as of the next checkpoint.
+    /// Verify all data on disk as of the next checkpoint.
     Scan(oneshot::Sender<Result<Scanned, Trouble>>),
-    /// Give the rows as of the next checkpoint.
+    /// Return a view of the rows as of the next checkpoint.
     View(oneshot::Sender<Result<RowsAsOf, Trouble>>),
-    /// A snapshot or scan has come to its end, and needs the files of streams no longer.
+    /// A snapshot or scrub has finished and no longer needs the stream files.
     Looked,
     /// Write a checkpoint and stop.
     Stop(oneshot::Sender<()>),
 }
 
-/// Why the applier's loop ended.
+/// The reason why the apply loop ended.
 enum End {
     Stopped,
     Halted(String),
 }
 
 impl Applier {
-    /// Works until told to stop, or until this node is broken; then says why.
+    /// Runs the apply loop until it is asked to stop. Returns the reason as an error if the node must halt.
     pub async fn run(
         mut self,
         mut orders: mpsc::UnboundedReceiver<Order>,
@@ -138,7 +138,7 @@ impl Applier {
         }
     }
 
-    /// Applies a batch; parks in the middle of it for as long as an entry needs.
+    /// Applies a batch. If an entry cannot be applied yet, parks and retries that entry until it succeeds.
     async fn apply_batch(
         &mut self,
         batch: Batch,
@@ -178,7 +178,8 @@ impl Applier {
                 }
                 Err(Stop::Diverged { entry, by, reason }) => {
                     return Some(match self.quarantine.note_skip(entry, by) {
-                        // Noted first: once it is rebuilt it may meet the entry again, and must not try it.
+                        // Record the skip first. After the rebuild, the node may reach this entry again and must not
+                        // apply it.
                         Ok(()) => {
                             self.quarantine.condition().diverged(&reason);
                             End::Stopped
@@ -195,7 +196,7 @@ impl Applier {
         }
     }
 
-    /// The entries of a batch, read from the log again where the queue had no room for them.
+    /// Returns the entries of a batch, reading them from the log if they did not fit in the queue.
     fn entries_of(&self, batch: Batch) -> Result<Vec<Committed>, String> {
         let (mut next, last) = match batch {
             Batch::Entries(entries) => return Ok(entries),
@@ -218,7 +219,8 @@ impl Applier {
         Ok(entries)
     }
 
-    /// Nothing is applied that this node could lose: its own log must hold it first.
+    /// Waits until the local log is durable up to `last`. The node never applies an entry that it could lose in a
+    /// crash.
     async fn wait_for_log(
         &mut self,
         last: Index,
@@ -249,7 +251,8 @@ impl Applier {
         None
     }
 
-    /// Applies entries from the front of `rest` under one hold of the state; leaves the one that did not go.
+    /// Applies and removes entries from the front of `rest` while holding the write lock. If an entry fails, it stays
+    /// at the front.
     fn apply_some(&mut self, rest: &mut Vec<Committed>) -> Result<(), Stop> {
         let mut answers: Vec<(Responder, Applied)> = Vec::with_capacity(rest.len());
         let mut applied = 0;
@@ -274,7 +277,7 @@ impl Applier {
         self.measures.apply.batch.size(applied);
         self.measures.apply.fuel.set(self.applications.fuel_spent_in_all());
         self.published.publish_append_times(guard.machine.kafka());
-        // Events are there for readers before anybody hears that their commands were applied.
+        // Flush before replying, so that a command's events are readable once it is acknowledged.
         if let Err(error) = self.streams.flush() {
             stopped = Err(Stop::Halt(error.to_string()));
         }
@@ -319,7 +322,7 @@ impl Applier {
         let (index, term) = (committed.index, committed.term);
         let machine = &mut held.machine;
         if index <= machine.applied() {
-            // Committed again after a restart from an older saved position.
+            // After a restart from an older saved position, Raft delivers some entries again.
             return Ok(Applied::Unknown(format!("entry {index} was applied before")));
         }
         if let What::Machine(payload) = &committed.what {
@@ -373,14 +376,15 @@ impl Applier {
         Ok(output)
     }
 
-    /// Waits until it is worth trying again; obeys orders meanwhile.
+    /// Waits until the applied state changes or the retry interval expires. Handles a control message if one arrives
+    /// first.
     async fn park(
         &mut self,
         reason: String,
         orders: &mut mpsc::UnboundedReceiver<Order>,
         checkpoints: &mut Checkpoints,
     ) -> Option<End> {
-        // Told once for each reason, however often it is tried again.
+        // Report each reason once, regardless of the number of retries.
         if self.parked_for.as_ref() != Some(&reason) {
             self.measures.parked(self.published.facts().applied, &reason);
             self.parked_for = Some(reason);
@@ -409,12 +413,12 @@ impl Applier {
             Order::Checkpointed(Ok(Done { written, plan })) => {
                 match plan {
                     Some(plan) => self.look_at(checkpoints, plan, written.view()),
-                    // Nothing is applied yet: there is nothing to look at.
+                    // No entry has been applied yet, so there is no checkpoint to read.
                     None => std::mem::take(&mut checkpoints.wishes.under_way).fail(),
                 }
                 let retired = self.held.write().state.finish(written);
                 let removal = self.streams.remove_trimmed(&std::mem::take(&mut checkpoints.trimmed));
-                // Giving back the memory of a large checkpoint, or files, takes time that apply does not have.
+                // Freeing a large checkpoint and deleting files are too slow for the apply thread.
                 self.environment.spawn_worker("retire", async move {
                     drop(retired);
                     checkpoint::remove(removal);
@@ -440,11 +444,11 @@ impl Applier {
                 return Some(end);
             }
         }
-        // Also while parked: what was asked for does not wait for an entry.
+        // This also runs while parked, so that requests do not have to wait for the next entry.
         self.checkpoint_if_due(checkpoints).err().map(End::Halted)
     }
 
-    /// Makes a snapshot of a checkpoint, or only checks everything, on a thread that may take its time.
+    /// Serves the view, snapshot and scrub requests for a completed checkpoint on a worker thread.
     fn look_at(&self, checkpoints: &mut Checkpoints, plan: Plan, view: Arc<dyn View>) {
         let wished = std::mem::take(&mut checkpoints.wishes.under_way);
         let (keeper, log) = (self.keeper.clone(), self.log.clone());
@@ -452,7 +456,7 @@ impl Applier {
         let disk = self.environment.disk.clone();
         let orders = checkpoints.orders.clone();
         self.environment.spawn_worker("snapshot", async move {
-            // Whoever asked may have gone.
+            // The requester may have stopped waiting.
             for done in wished.views {
                 done.send(Ok((plan.index, view.clone()))).ok();
             }
@@ -469,7 +473,7 @@ impl Applier {
                 }
             }
             drop(plan);
-            // The applier may have stopped meanwhile.
+            // The applier may have stopped in the meantime.
             orders.send(Order::Looked).ok();
         });
     }
@@ -483,10 +487,12 @@ impl Applier {
         let waited = self.environment.clock.now() - checkpoints.last;
         let wished = !checkpoints.wishes.waiting.is_empty();
         let (bytes_max, applying_max) = self.checkpoint_after;
-        // A row that is written again and again counts once, and each of its commands would be applied again.
+        // Dirty bytes alone do not bound the replay time: a row that is overwritten repeatedly counts once, but all of
+        // its commands would be replayed.
         let is_large = bytes >= bytes_max || checkpoints.applying >= applying_max;
         let is_due = is_large || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
-        // Whoever trims a stream wants room, and may do nothing else for long.
+        // A trim triggers a checkpoint. Its purpose is to free disk space, and no further writes may arrive for a long
+        // time.
         if !wished && !is_due && !self.streams.is_trimmed_anew() {
             return Ok(());
         }
@@ -501,7 +507,7 @@ impl Applier {
         checkpoints.trimmed = self.streams.trimmed();
         let (orders, measures) = (checkpoints.orders.clone(), self.measures.clone());
         self.environment.spawn_worker("checkpoint", async move {
-            // The applier may have stopped meanwhile: then nobody needs to know.
+            // If the applier has stopped in the meantime, the result is not needed.
             let written = measures.checkpoint(|| job.write());
             orders.send(Order::Checkpointed(written)).ok();
         });
@@ -521,7 +527,8 @@ impl Applier {
         )
     }
 
-    /// Before anything of a new level is written: an older binary that does not know it must find that out first.
+    /// Records the cluster's level in the data directory. This must precede any data written at a new level, so that an
+    /// older binary detects that it cannot read the data.
     fn note_level(&mut self) -> Result<(), String> {
         let level = self.published.facts().catalog.cluster.level;
         if level > self.level_noted {
@@ -533,7 +540,7 @@ impl Applier {
         Ok(())
     }
 
-    /// At a stop the thread may as well wait for the disk.
+    /// Writes the final checkpoint synchronously. Blocking the apply thread is acceptable during shutdown.
     fn last_checkpoint(&mut self, checkpoints: &Checkpoints) -> Result<(), String> {
         if checkpoints.running {
             info!("a checkpoint is under way: what came after it will be replayed from the log");
@@ -552,7 +559,7 @@ impl Applier {
     }
 }
 
-/// Reads everything that lies on disk as of a checkpoint and checks it.
+/// Reads and verifies all data on disk as of a checkpoint.
 fn scan(plan: &Plan, view: &dyn View, backend: &dyn Backend, log: &Log, disk: &dyn Disk) -> Result<Scanned, Trouble> {
     let (_, sums) = checkpoint::check_rows(view)?;
     backend.check_files()?;
@@ -576,20 +583,20 @@ fn scan(plan: &Plan, view: &dyn View, backend: &dyn Backend, log: &Log, disk: &d
 struct Checkpoints {
     running: bool,
     last: Moment,
-    /// Time spent on entries since the last one began.
+    /// Time spent applying entries since the last checkpoint began.
     applying: Duration,
-    /// What the one that runs makes durable of where streams begin.
+    /// The stream start offsets that the running checkpoint makes durable.
     trimmed: Trimmed,
     orders: mpsc::UnboundedSender<Order>,
     wishes: Wishes,
 }
 
-/// Who wants something done with a checkpoint.
+/// Pending requests that need a checkpoint.
 #[derive(Default)]
 struct Wishes {
-    /// With the next one.
+    /// Requests for the next checkpoint.
     waiting: Wished,
-    /// With the one that is being written.
+    /// Requests for the checkpoint that is being written.
     under_way: Wished,
 }
 
@@ -603,7 +610,7 @@ struct Wished {
 impl Wished {
     fn fail(self) {
         let nothing = || Trouble::Failed("no entry has been applied here yet".to_owned());
-        // Whoever asked may have gone.
+        // The requester may have stopped waiting.
         for done in self.snapshots {
             done.send(Err(nothing())).ok();
         }

@@ -1,7 +1,7 @@
-//! Batches of commands that one node passes on to another, over the connection that there is between the two.
+//! Forwarding of command batches to the leader over the peer connection.
 //!
-//! All commands go into the log at once. Their answers wait at the leader until the other node asks for the next of them, so a
-//! client that reads slowly holds up nothing else that goes by that connection.
+//! The leader submits all commands of a batch immediately. It buffers their replies until the forwarding node requests
+//! them, so a slow client does not block other traffic on the connection.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -19,17 +19,17 @@ use crate::limits::{BATCH_IDLE_MAX, BATCH_PART_BYTES, BATCHES_MAX, PEER_SUBMIT_T
 use crate::peer::caller::Error as CallError;
 use crate::peer::frames::Kind;
 
-/// Answers to the next commands of a batch, in their order.
+/// The replies to the next commands of a batch, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
-    /// By which more is asked for.
+    /// The batch id, which is used to request further replies.
     batch: u64,
-    /// At least one.
+    /// Never empty.
     answers: Vec<Passed<Reply>>,
 }
 record!(Part { batch, answers });
 
-/// The batches that other nodes have passed on to this one.
+/// Batches that other nodes have forwarded to this node.
 #[derive(Clone)]
 pub struct Batches {
     environment: Environment,
@@ -43,15 +43,15 @@ struct Running {
     waiting: BTreeMap<u64, Waiting>,
 }
 
-/// Answers that nobody has asked for yet.
+/// Replies that the forwarding node has not requested yet.
 struct Waiting {
     answers: mpsc::Receiver<Passed<Reply>>,
-    /// So many commands are not answered to the other node.
+    /// Number of replies that have not been sent to the forwarding node.
     left: usize,
 }
 
 impl Batches {
-    /// For a node of that cluster.
+    /// Creates an empty set of batches that submits commands to `cluster`.
     pub fn new(environment: Environment, cluster: Arc<dyn Cluster>) -> Batches {
         Batches {
             environment,
@@ -60,10 +60,10 @@ impl Batches {
         }
     }
 
-    /// Brings the commands into the log, and waits for the first answers.
+    /// Submits the commands and waits for the first replies.
     ///
     /// # Errors
-    /// Too many batches are under way; nothing was done.
+    /// Fails without submitting anything if too many batches are in progress.
     pub async fn begin(&self, requests: Vec<Request>) -> Result<Part, String> {
         let left = requests.len();
         let (sender, answers) = mpsc::channel(left.max(1));
@@ -80,18 +80,19 @@ impl Batches {
         let (cluster, running, environment) = (self.cluster.clone(), self.running.clone(), self.environment.clone());
         self.environment.spawn("passed batch", async move {
             for answer in cluster.submit_in_order(requests) {
-                // Whoever waited has gone: what is in the log goes on.
+                // The receiver is gone. Commands that are already in the log are still applied.
                 if sender.send(Passed(answer.await)).await.is_err() {
                     return;
                 }
             }
-            // The other node has all of it, or will never ask.
+            // Wait until the forwarding node has fetched all replies, or until the idle timeout expires.
             let _ = timeout(&environment, BATCH_IDLE_MAX, sender.closed()).await;
-            // First, so that whoever takes answers right now does not leave the rest here for ever.
+            // Close the channel first, so that a concurrent call to `next` does not reinsert the batch and leak it.
             drop(sender);
             running.lock().waiting.remove(&batch);
         });
-        // From here on the commands may be in the log: after an error they would be sent again.
+        // The commands may now be in the log. Report an unknown outcome, because an error would make the caller resend
+        // them.
         let first = self.next(batch).await;
         Ok(first.unwrap_or_else(|why| Part {
             batch,
@@ -99,10 +100,10 @@ impl Batches {
         }))
     }
 
-    /// Waits for the next answers.
+    /// Waits for the next replies of a batch.
     ///
     /// # Errors
-    /// Nothing is known of the batch, or not any more.
+    /// Fails if the batch is unknown or has expired.
     pub async fn next(&self, batch: u64) -> Result<Part, String> {
         let unknown = || format!("nothing is known of batch {batch}");
         let waiting = self.running.lock().waiting.remove(&batch);
@@ -124,7 +125,7 @@ impl Batches {
     }
 }
 
-/// About as much as it takes in a frame.
+/// Returns the approximate encoded size of a reply.
 fn bytes_of(answer: &Passed<Reply>) -> usize {
     match &answer.0 {
         Ok(Reply {
@@ -135,7 +136,7 @@ fn bytes_of(answer: &Passed<Reply>) -> usize {
     }
 }
 
-/// Has the leader bring requests into the log, as [`Commands::submit_in_order`] does.
+/// Forwards requests to the leader, with the same semantics as [`Commands::submit_in_order`].
 pub fn pass(
     calls: &LeaderCalls,
     leader: NodeId,
@@ -157,24 +158,24 @@ pub fn pass(
     (0..count).map(answer).collect()
 }
 
-/// A batch that the leader has, as the node sees it that passed it on.
+/// The forwarding node's state for a batch that it sends to the leader.
 struct Ahead {
     calls: LeaderCalls,
     leader: NodeId,
     way: Way,
-    /// So many answers have come.
+    /// Number of replies received.
     came: usize,
-    /// Those that nobody has taken yet.
+    /// Replies that were received but not consumed yet, by position in the batch.
     answers: BTreeMap<usize, Result<Reply, SubmitError>>,
 }
 
-/// How the next answers are asked for.
+/// The phase of a forwarded batch, which determines how the next replies are requested.
 enum Way {
-    /// With the commands.
+    /// The commands have not been sent yet. The first replies arrive in response to them.
     Fresh(Vec<u8>),
-    /// By the batch's number.
+    /// Further replies are requested by batch id.
     Begun(u64),
-    /// No more come.
+    /// No more replies will arrive.
     Ended(SubmitError),
 }
 
@@ -195,7 +196,7 @@ impl Ahead {
     }
 
     async fn next(&mut self) -> Result<Part, SubmitError> {
-        // Whoever gives up waiting takes the answers along that were on the way.
+        // If this future is cancelled, the replies in flight are lost, so the batch stays in the ended phase.
         let given_up = SubmitError::OutcomeUnknown("nobody has waited for its answer".to_owned());
         let way = mem::replace(&mut self.way, Way::Ended(given_up));
         let answer = match way {

@@ -1,4 +1,4 @@
-//! Calls between nodes beside Raft's: the index for a read, control entries for the leader, and joining.
+//! Peer RPCs other than Raft's, such as read index requests, control entries for the leader, and joins.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use crate::repair::Front;
 use crate::snapshots;
 use crate::upkeep::Upkeep;
 
-/// What the leader did with a control entry, as it travels between nodes.
+/// The leader's response to a proposed control entry, in its wire form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proposed {
-    /// 1: done.
+    /// Tag 1: the entry was applied.
     Done(Index),
-    /// 2: a node was registered.
+    /// Tag 2: a node was registered.
     Registered(NodeId),
-    /// 3: refused, with the reason.
+    /// Tag 3: the entry was rejected, with the reason.
     Refused(String),
 }
 
@@ -74,7 +74,7 @@ impl From<Decision> for Proposed {
     }
 }
 
-/// What came of something that another node passed on, as it travels between nodes.
+/// The result of a request that another node forwarded, in its wire form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Passed<T>(pub Result<T, SubmitError>);
 
@@ -113,15 +113,15 @@ impl<T: Codec> Codec for Passed<T> {
     }
 }
 
-/// Why a leader asks who could lead, where the answer depends on it.
+/// The reason why a leader is looking for a successor, for cases in which the peer's response depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unfit {
-    /// It is slow.
+    /// The leader is slow.
     Slow {
-        /// In percent of what a leader may be.
+        /// The leader's slowness, as a percentage of the permitted maximum.
         slowness: u64,
     },
-    /// Clients may not reach it: the others say whether they do.
+    /// Clients may be unable to reach the leader. Each peer reports whether it can reach the leader's client address.
     OutOfReach,
 }
 
@@ -130,33 +130,33 @@ variants!(Unfit {
     2 OutOfReach {},
 });
 
-/// The leader has purged what a node lacks.
+/// A snapshot offer, sent when the leader has purged entries that a node needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
-    /// There is a snapshot as of this entry, or a later one.
+    /// A snapshot is available at this index or a later one.
     pub index: Index,
-    /// The peer address of the node that has it.
+    /// Peer address of the node that has the snapshot.
     pub from: String,
 }
 record!(Offer { index, from });
 
-/// Answers peers' calls on this node.
+/// The handler for incoming peer RPCs.
 pub struct Answers {
-    /// This node's cluster.
+    /// The local interface to the cluster.
     pub cluster: Arc<dyn Cluster>,
-    /// Its group.
+    /// The Raft group.
     pub group: Group,
-    /// To pass on what only the leader can do.
+    /// Forwards requests that only the leader can handle.
     pub leader: LeaderCalls,
-    /// To make and read snapshots, and to take those that are offered.
+    /// Creates and reads snapshots, and accepts snapshot offers.
     pub upkeep: Upkeep,
-    /// Commands that other nodes pass on many at a time.
+    /// Command batches that other nodes have forwarded.
     pub batches: Batches,
-    /// Its world.
+    /// Clock, tasks and I/O.
     pub environment: Environment,
-    /// How the members follow.
+    /// Replication progress of the members.
     pub followers: Followers,
-    /// Whether this node is fit to lead.
+    /// Tracks whether this node is fit to lead.
     pub fitness: Fitness,
 }
 
@@ -233,7 +233,7 @@ impl Calls for Answers {
     }
 }
 
-/// Whether somebody answers where that member serves clients.
+/// Returns whether a connection to the member's client address succeeds.
 pub async fn reaches(environment: &Environment, catalog: &Catalog, member: NodeId) -> bool {
     let Some(member) = catalog.cluster.nodes.get(&member) else {
         return false;
@@ -242,13 +242,14 @@ pub async fn reaches(environment: &Environment, catalog: &Catalog, member: NodeI
     matches!(timeout(environment, REACH_TIMEOUT, connecting).await, Ok(Ok(_)))
 }
 
-/// How many more members may fail, given who answers the leader now: one that has just died is taken for alive by its heartbeats.
+/// Computes the current fault tolerance by probing the members. Heartbeats are not sufficient, because a member that
+/// has just died still appears alive.
 pub async fn outlook(group: &Group, catalog: &Catalog, plan: Option<&PlanMembers>) -> Outlook {
     let answers = answering(group).await;
     Outlook::of(catalog, plan, |node| answers.contains(&node))
 }
 
-/// The members that answer this node now, itself among them.
+/// Returns the members that currently respond to a probe, including this node.
 pub async fn answering(group: &Group) -> BTreeSet<NodeId> {
     let (members, me) = (group.view().members, group.node());
     let alive = members.iter().filter(|member| member.node != me && member.alive);
@@ -262,7 +263,7 @@ pub async fn answering(group: &Group) -> BTreeSet<NodeId> {
 }
 
 impl Answers {
-    /// How far this node's log goes, if it leads and a majority says so.
+    /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.
     async fn front(&self) -> Result<Front, String> {
         self.group.read_index().await.map_err(|error| error.to_string())?;
         let view = self.group.view();
@@ -341,7 +342,7 @@ impl Answers {
         Ok(joined)
     }
 
-    /// Says why this node had better not lead.
+    /// Checks whether this node can take over as leader. The error is the reason why it should not.
     async fn may_lead(&self, asked: &[u8]) -> Result<Vec<u8>, String> {
         let status = self.cluster.status();
         if let Some(why) = status.refuses.or(status.parked) {
@@ -350,7 +351,7 @@ impl Answers {
         if let Some(from) = self.upkeep.condition().votes_from() {
             return Err(format!("it does not vote until it has entry {from} again"));
         }
-        // A leader that is parked, say, asks nothing more.
+        // An empty body requests no further checks. A parked leader sends one, for example.
         let why = match asked {
             [] => return Ok(Vec::new()),
             asked => Unfit::from_bytes(asked).map_err(|error| error.to_string())?,
@@ -369,7 +370,8 @@ impl Answers {
         }
     }
 
-    /// The last entry that a member is known to have held: the leader knows it of every entry, all others as of the last comparison.
+    /// Returns the last entry that a member is known to have stored. The leader knows the exact index. Other nodes know
+    /// it as of the last digest comparison.
     async fn held_by(&self, asked: &[u8]) -> Result<Vec<u8>, String> {
         let mut reader = Reader::new(asked);
         let node = NodeId::decode(&mut reader).map_err(|error| error.to_string())?;
@@ -379,7 +381,8 @@ impl Answers {
             .find(|member| member.node == node)
             .and_then(|member| member.matched);
         let mut held = self.leader.peers().compared(node).max(matched.unwrap_or_default());
-        // Whoever asks may not know who leads. Whoever is asked for another passes it on no further.
+        // The caller may not know the leader, so ask the leader on its behalf. The trailing byte marks a forwarded
+        // request, which is not forwarded again.
         if let Some(leader) = self.group.other_leader().filter(|_| reader.left() == 0) {
             let question = [node.to_bytes(), vec![1]].concat();
             let caller = self.leader.caller(leader);
@@ -406,7 +409,7 @@ impl Answers {
     }
 }
 
-/// Nodes bring only their own affairs into the log this way.
+/// Rejects any entry other than a node's own reports and registration.
 fn nodes_own(body: Body) -> Result<Body, String> {
     match body.is_nodes_own() {
         true => Ok(body),
@@ -414,7 +417,8 @@ fn nodes_own(body: Body) -> Result<Body, String> {
     }
 }
 
-/// A node that stops, or has been followed, did not take it: whoever leads next does.
+/// Maps the errors of a stopping or deposed leader to `NotLeader`. The request was not accepted, so it can be retried
+/// on the next leader.
 pub fn elsewhere(leader: NodeId, error: SubmitError) -> SubmitError {
     match error {
         SubmitError::Unavailable(_) | SubmitError::NotLeader { .. } => SubmitError::NotLeader { leader: Some(leader) },
@@ -425,17 +429,17 @@ pub fn elsewhere(leader: NodeId, error: SubmitError) -> SubmitError {
     }
 }
 
-/// Reaches the leader, wherever it is.
+/// An RPC client for the current leader.
 #[derive(Clone)]
 pub struct LeaderCalls {
     peers: Peers,
     group: Group,
-    /// Apart from those that heartbeats go by.
+    /// Connections that are separate from those used for heartbeats.
     callers: Callers,
 }
 
 impl LeaderCalls {
-    /// Over this node's connections.
+    /// Creates a client that connects through `peers`.
     pub fn new(peers: Peers, group: Group) -> LeaderCalls {
         LeaderCalls {
             callers: Callers::new(peers.clone()),
@@ -444,25 +448,25 @@ impl LeaderCalls {
         }
     }
 
-    /// The world.
+    /// Returns the node's environment.
     pub fn environment(&self) -> &Environment {
         self.peers.environment()
     }
 
-    /// The members, and how they are reached.
+    /// Returns the members and their addresses.
     pub fn peers(&self) -> &Peers {
         &self.peers
     }
 
-    /// The way to that node.
+    /// Returns an RPC client for `node`.
     pub fn caller(&self, node: NodeId) -> Caller {
         self.callers.to(node, "")
     }
 
-    /// The leader's peer address.
+    /// Returns the leader's peer address.
     ///
     /// # Errors
-    /// A text: this node knows no leader but itself, or not where it is.
+    /// Fails if no other node is known to be the leader, or if the leader's address is unknown.
     pub fn address(&self) -> Result<String, String> {
         let leader = self.group.other_leader().ok_or("no other node is known to lead")?;
         match self.peers.address(leader, "") {
@@ -471,10 +475,10 @@ impl LeaderCalls {
         }
     }
 
-    /// The leader's index for a read.
+    /// Returns the leader's read index.
     ///
     /// # Errors
-    /// A text that says why it is not known.
+    /// Returns the reason why the read index could not be obtained.
     pub async fn read_index(&self) -> Result<Index, String> {
         loop {
             match self.group.read_index().await {
@@ -491,8 +495,8 @@ impl LeaderCalls {
         }
     }
 
-    /// Waits for the leader's answer for as long as it leads; none: another node does by now. A leader that hangs keeps its
-    /// connections, so nothing else tells that no answer comes.
+    /// Calls the leader and waits for its response. Returns `None` if another node becomes leader first. A hung leader
+    /// keeps its connections open, so a leader change is the only early sign that no response will arrive.
     async fn ask(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Option<Result<Bytes, CallError>> {
         let caller = self.caller(leader);
         let (answer, replaced) = (caller.call(kind, body, PEER_CALL_TIMEOUT), self.group.replaced(leader));
@@ -503,10 +507,10 @@ impl LeaderCalls {
         }
     }
 
-    /// Has the leader do something for a client, over the connection that there is.
+    /// Forwards a client request to the leader over the peer connection.
     ///
     /// # Errors
-    /// As [`machine::Passing`] has them.
+    /// See [`machine::Passing`].
     pub async fn pass<T: Codec>(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Result<T, SubmitError> {
         let not_taken = || SubmitError::NotLeader { leader: Some(leader) };
         let caller = self.caller(leader);
@@ -521,10 +525,10 @@ impl LeaderCalls {
         }
     }
 
-    /// Brings a node's own control entry into the log.
+    /// Proposes one of this node's own control entries, through the leader if necessary.
     ///
     /// # Errors
-    /// As [`machine::Commands::propose`].
+    /// See [`machine::Commands::propose`].
     pub async fn propose(&self, here: &dyn Cluster, body: Body) -> Result<Proposed, SubmitError> {
         if self.group.is_leader() {
             return here.propose(body).await.map(Proposed::from);

@@ -1,4 +1,5 @@
-//! Checkpoints: tables, the machine's own rows and the members become durable together, streams before them.
+//! Checkpoints. The tables, the state machine's internal rows and the membership become durable atomically, after the
+//! streams are synced.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,17 +20,17 @@ use crate::applier::Held;
 use crate::raft::{self, Membership};
 use crate::snapshots::Trouble;
 
-/// Rows that the node itself must find again; not part of the machine, and in no digest.
+/// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
 const MEMBERS_KEY: &[u8] = b"members";
-/// What the machine's own rows sum up to, since the digest does not speak of them.
+/// Key of the checksum of the state machine's internal rows, which the digest does not cover.
 const SUMS_KEY: &[u8] = b"sums";
 
-/// The entry that set the members, as it lies in the log.
+/// The log record of the entry that last set the membership.
 #[derive(Debug, Clone)]
 pub struct MembersRow(pub Record);
 
 impl MembersRow {
-    /// As it is stored and sent.
+    /// Encodes the row for storage and transmission.
     pub fn to_bytes(&self) -> Vec<u8> {
         let record = &self.0;
         let mut document = Vec::new();
@@ -40,7 +41,7 @@ impl MembersRow {
         document
     }
 
-    /// Reads it back.
+    /// Decodes a row that [`MembersRow::to_bytes`] encoded.
     ///
     /// # Errors
     /// See [`Error`].
@@ -62,20 +63,20 @@ impl MembersRow {
     }
 }
 
-/// For the entry at `index`.
+/// Builds the membership row for the entry at `index`.
 pub fn members_row(index: Index, term: Term, membership: Membership) -> Option<MembersRow> {
     raft::members_record(index, term, membership).map(MembersRow)
 }
 
-/// Voters and learners.
+/// Returns the voters and the learners.
 pub fn members_of(membership: &Membership) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     raft::members(membership)
 }
 
-/// The members as of the last checkpoint.
+/// Loads the membership as of the last checkpoint.
 ///
 /// # Errors
-/// The disk failed, or the row cannot be read.
+/// Fails on an I/O error, or if the row cannot be decoded.
 pub fn load_members(state: &dyn StateRead) -> Result<Option<MembersRow>, StateError> {
     let Some(row) = state.get(NODE_TABLE, MEMBERS_KEY)? else {
         return Ok(None);
@@ -84,15 +85,15 @@ pub fn load_members(state: &dyn StateRead) -> Result<Option<MembersRow>, StateEr
     MembersRow::from_bytes(&row.document).map(Some).map_err(unreadable)
 }
 
-/// What the machine's own rows sum up to, as of the last checkpoint.
+/// Loads the checksum of the state machine's internal rows as of the last checkpoint.
 ///
 /// # Errors
-/// The disk failed.
+/// Fails on an I/O error.
 pub fn load_sums(state: &dyn StateRead) -> Result<RowSums, StateError> {
     let mut sums = RowSums::default();
     match stored_sum(state)? {
         Some(system) => sums.system = system,
-        // Written by a binary that did not keep the sum.
+        // Older binaries did not store the checksum, so compute it.
         None => state.scan(SYSTEM_TABLE, &[], None, false, &mut |key, row| {
             sums.add(SYSTEM_TABLE, key, row);
             true
@@ -108,7 +109,7 @@ fn stored_sum(rows: &dyn StateRead) -> Result<Option<u128>, StateError> {
         .map_err(|error| StateError::Damaged(format!("the row of sums cannot be read: {error}")))
 }
 
-/// The node's own rows, to be written beside those of a snapshot.
+/// Returns the node-local rows to write together with the rows of a snapshot.
 pub fn own_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<Row>)> {
     let row = |document: Vec<u8>| {
         Some(Row {
@@ -123,7 +124,7 @@ pub fn own_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<R
     rows
 }
 
-/// Reads every row and says whether they are what they should be.
+/// Reads every row and verifies the digest and the internal checksum.
 ///
 /// # Errors
 /// See [`Trouble`].
@@ -147,7 +148,7 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<Standing>, RowSums), Troubl
     Ok((standing, sums))
 }
 
-/// Compares the sum of the machine's own rows with the one that was stored with them.
+/// Compares the checksum of the state machine's internal rows with the stored checksum.
 ///
 /// # Errors
 /// See [`Trouble`].
@@ -161,40 +162,41 @@ pub fn check_system(view: &dyn View, sums: &RowSums) -> Result<(), Trouble> {
     }
 }
 
-/// What a snapshot of a checkpoint needs that the rows do not hold.
+/// The data, other than rows, that is needed to create a snapshot from a checkpoint.
 pub struct Plan {
-    /// Applied as of the checkpoint.
+    /// Index of the last entry applied before the checkpoint.
     pub index: Index,
-    /// That entry's term.
+    /// Term of that entry.
     pub term: Term,
-    /// The digest as of then.
+    /// The digest at that index.
     pub digest: StateDigest,
-    /// The members as of then.
+    /// The encoded membership at that index.
     pub members: Bytes,
-    /// The streams as of then.
+    /// The stream segments at that index.
     pub streams: Listing,
 }
 
-/// A checkpoint to be written, by a thread that may wait for the disk.
+/// A pending checkpoint write, to be run on a worker thread.
 pub struct Job {
     streams: SyncJob,
     state: Checkpoint,
     plan: Option<Plan>,
 }
 
-/// A checkpoint that is durable.
+/// A checkpoint that has become durable.
 pub struct Done {
-    /// Proof of it.
+    /// Proof that the state was written.
     pub written: Written,
-    /// For a snapshot of it, if one was asked for.
+    /// The snapshot metadata, if it was requested.
     pub plan: Option<Plan>,
 }
 
 impl Job {
-    /// Writes it: streams first, so that the positions in the state never point past what is there.
+    /// Writes the checkpoint. Streams are synced first, so that the offsets in the state never exceed the durable
+    /// events.
     ///
     /// # Errors
-    /// The disk failed; the node must stop.
+    /// Fails on an I/O error, after which the node must stop.
     pub fn write(self) -> Result<Done, String> {
         self.streams.run().map_err(|error| error.to_string())?;
         let written = self.state.write().map_err(|error| error.to_string())?;
@@ -205,11 +207,11 @@ impl Job {
     }
 }
 
-/// Takes everything as it is now; nothing when a checkpoint is under way. With `planned`, the term of the last entry
-/// applied, a snapshot can be made of it.
+/// Freezes the current state for a checkpoint. Returns `None` if a checkpoint is already in progress. If `planned` is
+/// the term of the last applied entry, the job includes a [`Plan`] for a snapshot.
 ///
 /// # Errors
-/// The disk failed; the node must stop.
+/// Fails on an I/O error, after which the node must stop.
 pub fn begin(
     held: &Arc<RwLock<Held>>,
     streams: &mut Streams,
@@ -251,15 +253,15 @@ pub fn begin(
     }))
 }
 
-/// Removes files of streams that a durable checkpoint no longer asks for. That some stay is no reason to stop: they are
-/// removed when the node starts the next time.
+/// Deletes stream files that the durable checkpoint no longer needs. A failure is only logged, because the files are
+/// also deleted at the next startup.
 pub fn remove(removal: Removal) {
     if let Err(error) = removal.run() {
         warn!(%error, "trimmed events take up room still: their files could not be removed");
     }
 }
 
-/// Rows alone: the machine's own hold no events.
+/// A transaction for saving the state machine's internal rows. It maintains their checksum and does not support events.
 struct Rows<'a> {
     state: &'a mut State,
     sums: &'a mut RowSums,
@@ -267,7 +269,7 @@ struct Rows<'a> {
 }
 
 impl Rows<'_> {
-    /// The row that is about to go no longer counts.
+    /// Subtracts the existing row from the checksum before the row is replaced or deleted.
     fn leave(&mut self, table: TableId, key: &[u8]) {
         match self.state.get(table, key) {
             Ok(Some(before)) => self.sums.remove(table, key, &before),

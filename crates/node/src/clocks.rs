@@ -1,12 +1,13 @@
-//! What time it is in the log. No node's clock decides that by itself: one that is an hour ahead would end every deadline at
-//! once, and log time never goes back.
+//! Log time. No single clock determines it: log time never decreases, so a clock that is an hour ahead would expire
+//! every deadline at once.
 //!
-//! The nodes ask each other for their clocks. Log time goes on at the pace of the leader's, and only between what a majority of
-//! the voters' clocks have reached and what a majority have not passed: with three known clocks that is the one in the middle.
+//! The nodes poll each other's clocks. Log time advances at the rate of the leader's clock, within two bounds: the time
+//! that a majority of the voters' clocks have reached, and the time that a majority have not passed. With three known
+//! clocks, both bounds are the median.
 //!
-//! Where a majority was wrong for a while, or a cluster's only clock, the log may be ahead of what the clocks show once they are
-//! right. Log time then goes on all the same, a tenth slower than they do, until they have caught up: a deadline is a time that
-//! has to pass, and would otherwise wait for as long as the log is ahead.
+//! If a majority of the clocks (or a cluster's only clock) was wrong for a while, log time can be ahead of the
+//! corrected clocks. It then advances 10% more slowly than the clocks until they catch up. If it stopped instead, every
+//! deadline would be delayed by the whole difference.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use crate::limits::CLOCK_KEPT;
 use crate::published::Published;
 
-/// The clocks of the voters, as this node knows them. Clones share them.
+/// This node's view of the voters' clocks. Clones share the same state.
 #[derive(Clone)]
 pub struct Clocks(Arc<Shared>);
 
@@ -31,23 +32,23 @@ struct Shared {
 }
 
 struct Known {
-    /// What the clocks of the others showed, and when.
+    /// The last wall-clock reading of each other node, and when it was taken.
     others: BTreeMap<NodeId, (u64, Moment)>,
-    /// The log time that was given last, and when.
+    /// The last log time that was returned, and when.
     last: (u64, Moment),
 }
 
-/// What the clocks say of the time, in milliseconds.
+/// Bounds on the current time according to the voters' clocks, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Bounds {
-    /// A majority have reached it.
+    /// The latest time that a majority of the clocks have reached.
     reached: u64,
-    /// A majority have not passed it.
+    /// The earliest time that a majority of the clocks have not passed.
     not_passed: u64,
 }
 
 impl Bounds {
-    /// Of the clocks that are known of so many voters; none where they are no majority.
+    /// Computes the bounds from the known clocks. Returns `None` if they are not a majority of `voters`.
     fn of(mut clocks: Vec<u64>, voters: usize) -> Option<Bounds> {
         clocks.sort_unstable();
         let majority = voters / 2 + 1;
@@ -63,7 +64,7 @@ impl Bounds {
 }
 
 impl Clocks {
-    /// Of a node that has asked nobody yet.
+    /// Creates a view with no readings from other nodes.
     pub fn new(node: NodeId, clock: Arc<dyn Clock>, published: Arc<Published>) -> Clocks {
         let known = Known {
             others: BTreeMap::new(),
@@ -77,7 +78,7 @@ impl Clocks {
         }))
     }
 
-    /// Log time, for a leader: never earlier than before.
+    /// Returns the log time for the leader's next entry. The result never decreases.
     pub fn log_time(&self) -> TimeMs {
         let in_log = self.0.published.time().0;
         let mut known = self.0.known.lock();
@@ -87,7 +88,7 @@ impl Clocks {
         let never_before = last.max(in_log);
         known.last = match self.bounds(&known, now) {
             Some(bounds) if bounds.not_passed < never_before => {
-                // Since when it stands there: what was written by others tells nothing of that.
+                // If another leader's entry set the time, start measuring elapsed time from now.
                 let since = if in_log > last { now } else { at };
                 slowly(never_before, since, now)
             }
@@ -105,20 +106,21 @@ impl Clocks {
         reached.max(self.0.published.time())
     }
 
-    /// By how many milliseconds log time is ahead of what most voters' clocks show.
+    /// Returns the number of milliseconds by which log time is ahead of a majority of the voters' clocks.
     pub fn ahead_ms(&self) -> u64 {
         let time = self.log_time().0;
         let bounds = self.bounds(&self.0.known.lock(), self.0.clock.now());
         bounds.map_or(0, |bounds| time.saturating_sub(bounds.not_passed))
     }
 
-    /// Takes note of what the clock of another voter shows now.
+    /// Records the current reading of another voter's clock.
     pub fn read(&self, node: NodeId, ms: u64) {
         let now = self.0.clock.now();
         self.0.known.lock().others.insert(node, (ms, now));
     }
 
-    /// By how many milliseconds this node's own clock is ahead of what a majority's say, or behind where that is below zero.
+    /// Returns this node's clock skew relative to the majority, in milliseconds. It is negative if the local clock is
+    /// slow.
     pub fn off_ms(&self) -> i64 {
         let here = self.0.clock.wall_ms();
         let bounds = self.bounds(&self.0.known.lock(), self.0.clock.now());
@@ -126,7 +128,7 @@ impl Clocks {
         here.cast_signed().saturating_sub(said.cast_signed())
     }
 
-    /// Whether a majority of the voters, this node among them, have lately answered.
+    /// Returns whether a majority of the voters, counting this node, have responded recently.
     pub fn sees_majority(&self) -> bool {
         self.bounds(&self.0.known.lock(), self.0.clock.now()).is_some()
     }
@@ -146,7 +148,7 @@ impl Clocks {
     }
 }
 
-/// Nine milliseconds later for every ten that have passed since then; what is left of them counts the next time.
+/// Advances `time` by 9 ms for every 10 ms elapsed since `since`. The remainder is carried over to the next call.
 fn slowly(time: u64, since: Moment, now: Moment) -> (u64, Moment) {
     let tens = milliseconds(now - since) / 10;
     (
@@ -169,7 +171,7 @@ mod tests {
     use super::*;
     use crate::published::Facts;
 
-    /// Shows a date that has nothing to do with the time that passes.
+    /// A clock whose wall time can be set independently of its monotonic time.
     #[derive(Default)]
     struct Dial {
         passed_ms: AtomicU64,
@@ -195,7 +197,7 @@ mod tests {
         }
     }
 
-    /// Node 1, whose log is as of 1,000 ms, and whose clock shows `date_ms`.
+    /// Creates node 1, with log time 1,000 ms and wall time `date_ms`.
     fn node(voters: &[u64], date_ms: u64) -> (Clocks, Arc<Dial>) {
         let dial = Arc::new(Dial::default());
         dial.date_ms.store(date_ms, Ordering::Relaxed);
@@ -233,7 +235,7 @@ mod tests {
         assert_eq!((clocks.log_time().0, clocks.off_ms()), (1_000, 0));
         dial.pass(250);
         assert_eq!(clocks.log_time().0, 1_250);
-        // Of two that contradict each other, neither is believed, and time goes on between them.
+        // If two clocks disagree, neither is trusted, and time advances between their readings.
         clocks.read(NodeId(2), 500);
         assert_eq!(clocks.log_time().0, 1_250);
         clocks.read(NodeId(2), 5_000);
@@ -263,7 +265,7 @@ mod tests {
         assert_eq!((clocks.log_time().0, clocks.ahead_ms()), (7_000, 0));
         dial.date_ms.store(6_000, Ordering::Relaxed);
         assert_eq!(clocks.ahead_ms(), 1_000);
-        // However often it is asked for.
+        // The rate does not depend on how often log time is read.
         for _ in 0..1_000 {
             dial.pass(3);
             clocks.log_time();
@@ -274,7 +276,7 @@ mod tests {
             clocks.log_time();
         }
         assert_eq!((clocks.log_time().0, clocks.ahead_ms()), (19_000, 0));
-        // Another leader's entries are no time that has passed here.
+        // Time that elapsed before another leader's entry does not count.
         let (clocks, dial) = node(&[1], 10);
         dial.pass(500);
         assert_eq!(clocks.log_time().0, 1_000);

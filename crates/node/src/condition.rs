@@ -1,4 +1,4 @@
-//! The node's own condition: its notes on disk, and how it ends when it cannot go on as it is.
+//! The node's lifecycle: its persistent local metadata, and how it stops or restarts when it cannot continue.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,18 +14,18 @@ use tracing::{error, info};
 
 use crate::limits::DISK_START_BYTES_MIN;
 
-/// How a node ended by itself.
+/// The way in which a node shut itself down.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
-    /// For good: a person must look at it. The text says what and why.
+    /// The node stopped and needs operator attention. The message describes the problem.
     Stop(String),
-    /// For good, as it should be: the cluster goes on without it. The text says why.
+    /// The node was removed from the cluster and stopped normally. The message gives the reason.
     Removed(String),
-    /// To be started again from the same directory, where it repairs itself first. The text says why.
+    /// The node must restart from the same directory, and repairs itself at startup. The message gives the reason.
     Restart(String),
 }
 
-/// The notes of one node, and its way out. Clones share it.
+/// A handle for updating the node's local metadata and requesting a shutdown or restart. Clones share the same state.
 #[derive(Clone)]
 pub struct Condition(Arc<Shared>);
 
@@ -33,16 +33,16 @@ struct Shared {
     disk: Arc<dyn Disk>,
     data: PathBuf,
     notes: Mutex<Notes>,
-    /// Bytes that were free on the disk when somebody last looked.
+    /// Free disk space in bytes at the last check.
     free: AtomicU64,
     endings: mpsc::UnboundedSender<Ending>,
 }
 
 impl Condition {
-    /// With the notes that lie in `data`; endings come out at the receiver.
+    /// Loads the local metadata from `data`. Also returns the receiver for shutdown and restart requests.
     ///
     /// # Errors
-    /// The notes cannot be read.
+    /// Fails if the metadata cannot be read.
     pub fn read(
         disk: Arc<dyn Disk>,
         data: &Path,
@@ -59,33 +59,33 @@ impl Condition {
         Ok((Condition(Arc::new(shared)), receiver))
     }
 
-    /// The data directory.
+    /// Returns the data directory.
     pub fn data(&self) -> &Path {
         &self.0.data
     }
 
-    /// The disk it lies on.
+    /// Returns the disk that contains the data directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.0.disk
     }
 
-    /// Looks how many bytes are free on the disk. Where the system cannot tell, the writes themselves will: then there are
-    /// enough.
+    /// Returns the free disk space in bytes. If the query fails, assumes that there is enough, because writes will
+    /// report a full disk themselves.
     pub fn free_bytes(&self) -> u64 {
         let free = self.0.disk.free_bytes(&self.0.data).unwrap_or(u64::MAX);
         self.0.free.store(free, Ordering::Relaxed);
         free
     }
 
-    /// The notes.
+    /// Returns a copy of the local metadata.
     pub fn notes(&self) -> Notes {
         self.0.notes.lock().clone()
     }
 
-    /// Changes the notes, durably.
+    /// Updates the local metadata durably.
     ///
     /// # Errors
-    /// The disk failed; the notes are as before.
+    /// Fails on an I/O error, in which case the metadata is unchanged.
     pub fn note(&self, change: impl FnOnce(&mut Notes)) -> Result<(), String> {
         let mut shown = self.0.notes.lock();
         let mut changed = shown.clone();
@@ -98,17 +98,18 @@ impl Condition {
         Ok(())
     }
 
-    /// Where the state of a generation lies.
+    /// Returns the directory of a state generation.
     pub fn state_directory(&self, generation: u64) -> PathBuf {
         state_directory(&self.0.data, generation)
     }
 
-    /// Whether this node, `me`, knows any other member.
+    /// Returns whether this node, `me`, knows of any other member.
     pub fn knows_others(&self, me: NodeId) -> bool {
         knows_others(&self.0.notes.lock(), me)
     }
 
-    /// Notes who the others are, so that they are found when nothing else can be read. What is known of `me`, this node, stays.
+    /// Stores the other members' addresses, so that they can be reached even if no other data is readable. Keeps the
+    /// existing entry for this node, `me`.
     pub fn meet(&self, me: NodeId, mut peers: BTreeMap<NodeId, String>) {
         let noted = self.note(|notes| {
             peers.extend(notes.peers.remove_entry(&me));
@@ -119,12 +120,12 @@ impl Condition {
         }
     }
 
-    /// The first entry that this node must hold before it votes.
+    /// Returns the index that this node's log must reach before the node may vote.
     pub fn votes_from(&self) -> Option<Index> {
         self.0.notes.lock().votes_from
     }
 
-    /// What lies on disk cannot be trusted: the node stops serving and is rebuilt.
+    /// Reports corrupt data on disk. The node stops serving and restarts to be rebuilt.
     pub fn damaged(&self, reason: &str) {
         self.tell_damage(reason);
         let repair = Repair::Rebuild {
@@ -138,7 +139,8 @@ impl Condition {
         }
     }
 
-    /// The node went another way than the others: nor can its own snapshots be trusted.
+    /// Reports that the node has diverged from the others. Deletes its snapshots, which cannot be trusted either, and
+    /// requests a rebuild.
     pub fn diverged(&self, reason: &str) {
         let snapshots = self.0.data.join("snapshots");
         // The removal must be durable before the rebuild is noted, or the rebuild could start from a diverged snapshot.
@@ -152,7 +154,7 @@ impl Condition {
         }
     }
 
-    /// Says that what lies on disk cannot be trusted.
+    /// Logs that the data on disk is corrupt.
     pub fn tell_damage(&self, reason: &str) {
         error!(
             reason,
@@ -160,14 +162,14 @@ impl Condition {
         );
     }
 
-    /// Nor can the log: a person must decide, because a node that lost entries it had promised to keep weakens what the
-    /// others rely on.
+    /// Reports a corrupt log and stops the node. An operator must decide on a rebuild, because losing acknowledged
+    /// entries weakens the guarantees that the other nodes rely on.
     pub fn log_damaged(&self, reason: &str) {
         error!(reason, "this node's log is damaged: it stops");
         self.end(Ending::Stop(format!("{reason}; {}", rebuild_remedy(&self.0.data))));
     }
 
-    /// A snapshot has arrived: the node starts again with it.
+    /// Restarts the node to install a received snapshot.
     pub fn install(&self, index: Index) {
         info!(%index, "a snapshot has arrived: starting again with it");
         match self.note(|notes| notes.repair = Some(Repair::Install)) {
@@ -178,14 +180,15 @@ impl Condition {
         }
     }
 
-    /// The cluster goes on without this node.
+    /// Stops the node because it was removed from the cluster.
     pub fn removed(&self, why: &str) {
         self.end(Ending::Removed(removal(why, &self.0.data)));
     }
 
-    /// It cannot go on. Where the disk has no room, that is all there is to it: it starts again once there is some.
+    /// Reports a fatal error. If the disk is full, that is assumed to be the cause, and the node restarts when space is
+    /// available. Otherwise it stops.
     pub fn broken(&self, reason: String) {
-        // Whoever filled it may have made room since the write that failed: what was seen before that counts too.
+        // Space may have been freed since the write failed, so also consider the previous reading.
         let before = self.0.free.load(Ordering::Relaxed);
         match before.min(self.free_bytes()) {
             free if free < DISK_START_BYTES_MIN => self.end(Ending::Restart(format!(
@@ -196,12 +199,12 @@ impl Condition {
     }
 
     fn end(&self, ending: Ending) {
-        // Nobody waits when the node is stopping anyway.
+        // There is no receiver if the node is already stopping.
         self.0.endings.send(ending).ok();
     }
 }
 
-/// Where the state of a generation lies in a data directory.
+/// Returns the directory of a state generation within a data directory.
 pub fn state_directory(data: &Path, generation: u64) -> PathBuf {
     match generation {
         0 => data.join("state"),
@@ -209,7 +212,7 @@ pub fn state_directory(data: &Path, generation: u64) -> PathBuf {
     }
 }
 
-/// What a node says that the cluster goes on without.
+/// Returns the exit message of a removed node.
 pub fn removal(why: &str, data: &Path) -> String {
     format!(
         "{why}. Its data stays in {} until somebody deletes it; a node with an empty directory can join again (--join)",
@@ -217,13 +220,14 @@ pub fn removal(why: &str, data: &Path) -> String {
     )
 }
 
-/// What is wrong with a file that a node cannot begin without and cannot mend by itself, with what to do about it.
+/// Formats an error in a file that is required for startup and cannot be repaired automatically, with advice for the
+/// operator.
 pub fn unusable(error: &store::format::Error) -> String {
     match error {
         store::format::Error::Unreadable { .. } => {
             format!("{error}; restore it from a backup, or remove this node's data and let it join again")
         }
-        // These say it themselves.
+        // These errors need no additional advice.
         store::format::Error::Newer { .. }
         | store::format::Error::Foreign { .. }
         | store::format::Error::Disk { .. } => error.to_string(),
@@ -234,7 +238,7 @@ fn knows_others(notes: &Notes, me: NodeId) -> bool {
     notes.peers.keys().any(|node| *node != me)
 }
 
-/// What to do about a log that is damaged.
+/// Returns the advice for a corrupt log.
 pub fn rebuild_remedy(data: &Path) -> String {
     format!(
         "to take everything from the other members, run: seachange rebuild --data {}, then start the node again",
@@ -242,11 +246,11 @@ pub fn rebuild_remedy(data: &Path) -> String {
     )
 }
 
-/// Notes in the data directory of a node that does not run that everything in it, the log too, is to be taken from the
-/// other members at its next start.
+/// Marks a stopped node's data directory for a full rebuild. At its next start, the node replaces all of its data,
+/// including the log, from the other members.
 ///
 /// # Errors
-/// A text: it runs, it is no data directory, or the disk failed.
+/// Fails if the node is running, if `data` is not a data directory, or on an I/O error.
 pub fn order_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<(), String> {
     let text = |error: std::io::Error| format!("{}: {error}", data.display());
     let identity = store::format::identity::read(&**disk, data).map_err(|error| unusable(&error))?;

@@ -1,5 +1,5 @@
-//! Copies of this node's snapshots and log, taken off it while it runs to be replayed elsewhere: one at a time, in pages
-//! that are read beside the driver, each after the one before.
+//! Copies of a running node's snapshots and log, for offline replay. One copy runs at a time. Its pages are read
+//! sequentially, outside the driver.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::published::Published;
 use crate::snapshots::Piece;
 use crate::upkeep::Upkeep;
 
-/// Gives copies of this node's snapshots and log.
+/// Serves copies of this node's snapshots and log.
 pub struct Copies {
     environment: Environment,
     owner: (ClusterId, NodeId),
@@ -25,11 +25,11 @@ pub struct Copies {
     log: Log,
     published: Arc<Published>,
     place: Mutex<Place>,
-    /// Whoever asks for many pages at once gets one after the other.
+    /// Serializes concurrent page requests.
     turn: Semaphore,
 }
 
-/// The one place that there is for a copy.
+/// The slot for the single active copy.
 #[derive(Debug, Default)]
 struct Place(Option<Taken>);
 
@@ -42,7 +42,8 @@ struct Taken {
 }
 
 impl Place {
-    /// Gives the place to a copy up to `last`; if somebody has it, says since when.
+    /// Assigns the slot to a copy that ends at `last`. If another copy is active, returns how long that copy has been
+    /// running.
     fn take(&mut self, copy: CopyId, last: Index, now: Moment) -> Result<(), Duration> {
         if let Some(taken) = self.0.as_ref().filter(|taken| now - taken.asked < COPY_IDLE) {
             return Err(now - taken.begun);
@@ -56,7 +57,8 @@ impl Place {
         Ok(())
     }
 
-    /// The copy's last entry, if it still has the place; it then keeps it for a while.
+    /// Renews the copy's hold on the slot and returns its last index. Returns `None` if the copy no longer has the
+    /// slot.
     fn keep(&mut self, copy: CopyId, now: Moment) -> Option<Index> {
         let taken = self.0.as_mut().filter(|taken| taken.copy == copy)?;
         taken.asked = now;
@@ -71,7 +73,7 @@ impl Place {
 }
 
 impl Copies {
-    /// Of that node.
+    /// Creates the copy service for the node `owner`.
     pub fn new(
         environment: Environment,
         owner: (ClusterId, NodeId),
@@ -90,14 +92,14 @@ impl Copies {
         }
     }
 
-    /// Begins a copy. `committed` is how far this node knows the log to be committed.
+    /// Starts a copy. `committed` is the highest index that this node knows to be committed.
     ///
     /// # Errors
-    /// [`ReadError::CopyUnderWay`], or the disk failed.
+    /// Returns [`ReadError::CopyUnderWay`], or an error if the disk cannot be read.
     pub async fn begin(&self, committed: Index) -> Result<CopyListing, ReadError> {
         let facts = self.published.facts();
-        // What a parked node cannot apply is what whoever replays it wants to see; and a decision to skip an entry lies
-        // behind it.
+        // Include committed entries that are not applied. A replay needs the entry at which a node is parked, and any
+        // later decision to skip that entry.
         let known = committed.min(self.log.flushed().unwrap_or_default());
         let last = known.max(facts.applied);
         let copy = CopyId(self.environment.chance.next_u64());
@@ -133,7 +135,7 @@ impl Copies {
         })
     }
 
-    /// A piece of a snapshot.
+    /// Reads a chunk of a snapshot.
     ///
     /// # Errors
     /// [`ReadError::UnknownCopy`], [`ReadError::UnknownSnapshot`].
@@ -149,7 +151,7 @@ impl Copies {
         Ok(bytes.into())
     }
 
-    /// A page of entries.
+    /// Reads a page of entries.
     ///
     /// # Errors
     /// [`ReadError::UnknownCopy`], [`ReadError::EntriesPurged`].
@@ -177,7 +179,7 @@ impl Copies {
     }
 }
 
-/// Entries from `from` on, up to `last`.
+/// Reads one page of entries, starting at `from` and ending no later than `last`.
 fn read(log: &Log, from: Index, last: Index) -> Result<Vec<Record>, log::Error> {
     if from > last {
         return Ok(Vec::new());
@@ -209,7 +211,7 @@ mod tests {
         assert_eq!(place.keep(first, at(idle - 1)), Some(Index(9)), "it is being used");
         assert_eq!(place.keep(second, at(idle)), None);
         assert!(place.take(second, Index(9), at(2 * idle - 2)).is_err());
-        // Nobody else came, so it may go on even now.
+        // No other copy took the slot, so the idle copy can continue.
         assert_eq!(place.keep(first, at(3 * idle)), Some(Index(9)));
         assert_eq!(place.take(second, Index(12), at(4 * idle)), Ok(()));
         assert_eq!(place.keep(first, at(4 * idle)), None);

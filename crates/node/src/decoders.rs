@@ -1,4 +1,4 @@
-//! Every decoder of what peers send, for the fuzz target. No node calls this.
+//! Runs every peer protocol decoder, for the fuzz target. Production code does not use this module.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -8,10 +8,10 @@ use machine::{CalledRequest, Decision, Entry, Outlook, PlanMembers, Reply, Reque
 use crate::calls::{Passed, Proposed};
 use crate::peer::frames::{self, Hello, Welcome};
 
-/// Reads the bytes as a frame, and as the body of each kind of frame.
+/// Decodes the bytes as a frame, and as the body of each kind of frame.
 ///
 /// # Panics
-/// What was read is not written with the same meaning.
+/// Panics if a decoded value does not round-trip.
 pub fn peer_frames(bytes: &[u8]) {
     let (length, checksum) = (bytes.len() as u32 + 4, crc32c::crc32c(bytes));
     let sealed = [&length.to_le_bytes(), &checksum.to_le_bytes(), bytes].concat();

@@ -1,14 +1,14 @@
-//! How far the members are from each other, and what that means for heartbeats and elections.
+//! Measures the latency between members, and scales heartbeat and election timeouts to match.
 //!
-//! The Raft crate takes its times when it starts: 50 ms between heartbeats, a lease of 450 ms for whoever leads, and 200 to 450 ms
-//! more before an election. They fit nodes that are close to each other. Where a round trip takes longer than
-//! 50 ms the crate's time goes slower ([`environment::Pace`]), and all of them last longer by the same factor.
+//! The Raft library's timeouts are fixed at startup: 50 ms between heartbeats, a leader lease of 450 ms, and a further
+//! 200 to 450 ms before an election. They suit a low-latency network. If a round trip takes longer than 50 ms, the
+//! library's clock is slowed down ([`environment::Pace`]), which lengthens all timeouts by the same factor.
 //!
-//! Each node goes by its own distance to the voter that is farthest from it. Of any two nodes that is at most twice as far for
-//! the one as for the other (by way of the two voters that are farthest apart), so their times fit each other without a setting
-//! that all of them would have to share. A node with shorter times than the others asks for votes too early, and is refused by
-//! all who hear the leader: an election begins only after a vote that binds nobody. That holds for nodes of earlier releases too,
-//! whose times never change.
+//! Each node uses its own latency to its farthest voter. For any two nodes, these latencies differ by at most a factor
+//! of two (by the triangle inequality over the two voters that are farthest apart), so their timeouts are compatible
+//! without a shared setting. A node with shorter timeouts requests votes too early, but an election starts only after a
+//! pre-vote, which every node that hears from the leader rejects. This also applies to nodes of earlier releases, whose
+//! timeouts are never scaled.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -19,19 +19,19 @@ use tracing::info;
 
 use crate::limits::{HEARTBEAT_MS, ROUND_TRIPS, SLOWER_MAX};
 
-/// The steps in which times become longer.
+/// Granularity of the timeout scale, in percent.
 const STEP_PERCENT: u32 = 25;
 
-/// What a call to each member and its answer took lately.
+/// Recent round-trip times to each member.
 #[derive(Debug, Default)]
 pub struct Distances {
     members: BTreeMap<NodeId, VecDeque<Duration>>,
-    /// What was told last.
+    /// The scale that was last logged, in percent.
     told: u32,
 }
 
 impl Distances {
-    /// Takes note of a call that was answered at once.
+    /// Records the round-trip time of a call that the peer handles immediately.
     pub fn note(&mut self, node: NodeId, round_trip: Duration) {
         let kept = self.members.entry(node).or_default();
         kept.push_back(round_trip);
@@ -40,7 +40,7 @@ impl Distances {
         }
     }
 
-    /// Lets the time of heartbeats and elections go as the voters' distance asks for.
+    /// Scales the heartbeat and election timeouts to the latency of the farthest voter.
     pub fn keep_pace(&mut self, environment: &Environment, voters: impl Iterator<Item = NodeId>) {
         let farthest = self.farthest(voters);
         let percent = percent_for(farthest);
@@ -59,8 +59,8 @@ impl Distances {
         }
     }
 
-    /// The usual round trip to the voter that is farthest away. One that took longer than most says little: it was lost and
-    /// sent again, or waited for a processor. Two in a row say that the way has become longer.
+    /// Returns the typical round-trip time to the farthest voter. A single slow sample is ignored, because it may be
+    /// due to a retransmission or CPU contention. Two consecutive slow samples indicate that the latency has increased.
     fn farthest(&self, voters: impl Iterator<Item = NodeId>) -> Duration {
         let usual = |kept: &VecDeque<Duration>| {
             let mut sorted: Vec<Duration> = kept.iter().copied().collect();
@@ -73,7 +73,7 @@ impl Distances {
     }
 }
 
-/// How long what takes 100 between close nodes takes between those: heartbeats are no less than a round trip apart.
+/// Returns the timeout scale, in percent, at which heartbeats are at least one round trip apart.
 fn percent_for(round_trip: Duration) -> u32 {
     let needed = round_trip.as_millis() * 100 / u128::from(HEARTBEAT_MS);
     let percent = u32::try_from(needed).unwrap_or(u32::MAX).min(SLOWER_MAX * 100);

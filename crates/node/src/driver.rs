@@ -1,7 +1,7 @@
-//! One loop that packs what clients send into entries and proposes them.
+//! The driver, a loop that batches client requests into entries and proposes them.
 //!
-//! Packing is where throughput comes from: all that has arrived since the last round goes into one entry, and a round
-//! begins whenever fewer than a few entries are under way.
+//! Batching provides the throughput. All requests that arrived since the previous proposal go into one entry, and a new
+//! entry is proposed whenever fewer than `ENTRIES_IN_FLIGHT_MAX` are in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,28 +18,29 @@ use crate::measures::Measures;
 use crate::published::Published;
 use crate::raft::{Applied, Group, GroupError, Proposal};
 
-/// Everything that can wake the driver.
+/// An input to the driver loop.
 pub enum Event {
-    /// A client's request.
+    /// Client requests to propose.
     Submit(Submission),
-    /// A control entry.
+    /// A control entry to propose.
     Propose(Box<Body>, oneshot::Sender<Result<Decision, SubmitError>>),
-    /// An entry under way has ended.
+    /// An in-flight entry has completed.
     Settled,
     /// The node is stopping.
     Stop,
 }
 
-/// When requests were taken in: they go into the log while that is still so, or not at all.
+/// The term and fence count at which requests were accepted. The requests are proposed only if both are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reign {
-    /// In which this node leads.
+    /// The term in which this node is the leader.
     pub term: Term,
-    /// Fences so far ([`machine::Service::fences`]). What lies behind one is void, and nothing that was taken in before it may come later.
+    /// Number of fences so far ([`machine::Service::fences`]). Requests after a fence are void, so a request that was
+    /// accepted before a fence must not be proposed later.
     pub fences: u64,
 }
 
-/// Requests that go into the log together, and wait for their replies.
+/// Requests that are proposed in the same entry, with the channel for their replies.
 pub struct Submission {
     requests: PackedRequests,
     reign: Reign,
@@ -47,10 +48,10 @@ pub struct Submission {
     _place: Place,
 }
 
-/// Where the replies to requests that were taken together will come.
+/// The receiver for the replies to one submission.
 pub type Replies = oneshot::Receiver<Result<Vec<Reply>, SubmitError>>;
 
-/// Counts what waits, so that it stays bounded.
+/// Admission control, which bounds the number and size of queued requests.
 #[derive(Clone, Default)]
 pub struct Admission(Arc<Waiting>);
 
@@ -60,7 +61,7 @@ struct Waiting {
     bytes: AtomicUsize,
 }
 
-/// Places among what waits; given back when dropped.
+/// A reservation in the request queue, released when dropped.
 struct Place {
     admission: Admission,
     requests: usize,
@@ -75,7 +76,7 @@ impl Drop for Place {
 }
 
 impl Admission {
-    /// Requests that wait, and their bytes.
+    /// Returns the number of queued requests and their total size in bytes.
     pub fn waiting(&self) -> (usize, usize) {
         let waiting = &self.0;
         (
@@ -84,10 +85,10 @@ impl Admission {
         )
     }
 
-    /// Lets requests in, with where their replies will come.
+    /// Admits requests, and returns their submission and the receiver for their replies.
     ///
     /// # Errors
-    /// [`SubmitError::Overloaded`] when too much waits.
+    /// Returns [`SubmitError::Overloaded`] if the queue is full.
     pub fn admit(&self, packed: PackedRequests, reign: Reign) -> Result<(Submission, Replies), SubmitError> {
         let (count, bytes) = (packed.count(), packed.bytes());
         let requests = self.0.requests.fetch_add(count, Ordering::Relaxed) + count;
@@ -114,7 +115,7 @@ impl Admission {
     }
 }
 
-/// Packs and proposes.
+/// Batches requests into entries and proposes them.
 pub struct Driver {
     environment: Environment,
     group: Group,
@@ -129,7 +130,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Over a group.
+    /// Creates a driver for `group`.
     pub fn new(
         environment: Environment,
         group: Group,
@@ -153,7 +154,7 @@ impl Driver {
         }
     }
 
-    /// Works for as long as the node lives.
+    /// Runs the driver until the node stops.
     pub async fn run(mut self) {
         while let Some(event) = self.events.recv().await {
             self.take(event).await;
@@ -224,7 +225,7 @@ impl Driver {
         }
     }
 
-    /// Control entries stand alone, behind what was submitted before them.
+    /// Proposes a control entry on its own, after all requests that were submitted before it.
     async fn propose_control(&mut self, body: Body, decision: oneshot::Sender<Result<Decision, SubmitError>>) {
         while !self.waiting.is_empty() {
             self.propose_waiting().await;
@@ -248,7 +249,7 @@ impl Driver {
     }
 }
 
-/// How many submissions, of so many requests and bytes each, go into one entry: at least the first, if there is one.
+/// Returns how many submissions fit in one entry, given the request count and size of each. The result is at least one.
 fn how_many_fit(sizes: impl Iterator<Item = (usize, usize)>) -> usize {
     let (mut requests, mut bytes) = (0, 0);
     let fitting = sizes.take_while(|(of_requests, of_bytes)| {
@@ -269,7 +270,7 @@ async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitEr
     }
 }
 
-/// The group's word as the port's.
+/// Converts a [`GroupError`] to a [`SubmitError`].
 pub fn submit_error(error: GroupError, group: &Group) -> SubmitError {
     match error {
         GroupError::NotLeader => SubmitError::NotLeader {

@@ -1,4 +1,4 @@
-//! Whether this node is fit to lead: as fast as a leader should be, and reached by clients.
+//! Tracks whether this node is fit to lead: whether it is fast enough, and whether clients reach it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -7,40 +7,40 @@ use std::time::Duration;
 use environment::measure::{Counter, Gauge};
 use store::log::Log;
 
-/// How late a node wakes that is as slow as a leader may be.
+/// Maximum scheduling delay that is acceptable for a leader.
 const LATE_MAX: Duration = Duration::from_millis(50);
-/// How long its disk then takes for what it must keep, on the average.
+/// Maximum mean log sync time that is acceptable for a leader.
 const SYNC_MAX: Duration = Duration::from_millis(50);
-/// So many looks in a row it must have been slower before it hands over.
+/// Number of consecutive slow samples before a leader hands over.
 const SLOW_LOOKS: u32 = 10;
 
-/// What this node has seen of itself. Clones share it.
+/// This node's measurements of its own speed and traffic. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Fitness(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// As of the last look, in percent of what a leader may be.
+    /// Slowness at the last sample, as a percentage of the acceptable maximum.
     slowness: Gauge,
-    /// Looks in a row at which it was too slow.
+    /// Number of consecutive samples in which the node was too slow.
     slow: AtomicU32,
-    /// Commands that it took as the leader.
+    /// Number of commands accepted as the leader.
     taken: Counter,
-    /// Those among them that other nodes had passed on.
+    /// Number of commands that other nodes forwarded to this node.
     passed: Counter,
 }
 
-/// What the disk has done up to a look.
+/// Cumulative log sync statistics at one sample.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Synced {
     count: u64,
     total: Duration,
-    /// How long it has been at one that has not ended.
+    /// Time spent so far on a sync that has not completed.
     under_way: Duration,
 }
 
 impl Synced {
-    /// As of a look that came so long after the one before.
+    /// Takes the next sample. `passed` is the time since this one.
     pub fn look(self, log: &Log, passed: Duration) -> Synced {
         let syncs = &log.measures().sync;
         let waits = log.flushed() < log.last().map(|(last, _)| last);
@@ -55,7 +55,7 @@ impl Synced {
         }
     }
 
-    /// How long one took since then, on the average, or takes already.
+    /// Returns the mean sync time since the sample `then`, or the duration of the current sync if that is longer.
     fn took_since(self, then: Synced) -> Duration {
         let count = u32::try_from(self.count - then.count).unwrap_or(u32::MAX);
         let mean = (self.total - then.total).checked_div(count).unwrap_or_default();
@@ -64,7 +64,7 @@ impl Synced {
 }
 
 impl Fitness {
-    /// Takes in how late this node woke, and what its disk did since the last look.
+    /// Records this node's scheduling delay and its sync times between two samples.
     pub fn look(&self, late: Duration, (then, now): (Synced, Synced)) {
         let percent = |took: Duration, most: Duration| (took.as_millis() * 100 / most.as_millis()) as u64;
         let slowness = percent(late, LATE_MAX).max(percent(now.took_since(then), SYNC_MAX));
@@ -76,32 +76,33 @@ impl Fitness {
         self.0.slow.store(slow, Ordering::Relaxed);
     }
 
-    /// Whether it has been too slow for a leader for long.
+    /// Returns whether the node has been too slow to lead for `SLOW_LOOKS` consecutive samples.
     pub fn is_slow(&self) -> bool {
         self.0.slow.load(Ordering::Relaxed) >= SLOW_LOOKS
     }
 
-    /// How slow it is, in percent of what a leader may be.
+    /// Returns the node's slowness, as a percentage of the acceptable maximum.
     pub fn slowness(&self) -> u64 {
         self.0.slowness.get()
     }
 
-    /// Whether it is twice as fast as one of that slowness, at least: else leadership would go back and forth.
+    /// Returns whether this node is at least twice as fast as a node with the given slowness. The margin prevents
+    /// leadership from flapping.
     pub fn is_faster_than(&self, slowness: u64) -> bool {
         self.slowness().saturating_mul(2) <= slowness
     }
 
-    /// It has taken so many commands as the leader.
+    /// Counts commands that this node accepted as the leader.
     pub fn took(&self, commands: usize) {
         self.0.taken.add(commands as u64);
     }
 
-    /// Other nodes pass so many commands on to it.
+    /// Counts commands that other nodes forwarded to this node.
     pub fn passed(&self, commands: usize) {
         self.0.passed.add(commands as u64);
     }
 
-    /// How many commands clients have brought here themselves.
+    /// Returns the number of commands that clients sent directly to this node.
     pub fn brought(&self) -> u64 {
         self.0.taken.get().saturating_sub(self.0.passed.get())
     }

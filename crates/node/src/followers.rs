@@ -1,4 +1,4 @@
-//! How the members follow, as the leader sees them: who is near the end of its log, and how long the others will need.
+//! The leader's view of replication progress: which members have caught up, and how long the others will need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,33 +12,35 @@ use store::log::Log;
 use crate::limits::{PROMOTE_AFTER, PROMOTE_LAG_MAX};
 use crate::raft::MemberView;
 
-/// How much earlier the log is looked at that a member must have by now: what is on its way does not count as a lag.
+/// Members are compared with the end of the log as of at least this long ago, so that entries in flight do not count as
+/// lag.
 const EARLIER: Duration = Duration::from_millis(200);
-/// How fast a member comes closer is taken from about so long.
+/// Approximate interval over which a member's catch-up rate is measured.
 const PACE_OVER: Duration = Duration::from_secs(2);
 
-/// What the leader has seen of the members. Clones share it.
+/// The members' replication progress, as observed by the leader. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Followers(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    /// Since when which members have been near.
+    /// For each caught-up member, the time at which it caught up.
     near: BTreeMap<NodeId, Moment>,
-    /// Where the log ended at some moment, and where it ended [`EARLIER`] or more.
+    /// The time of the last sample, the last log index at that time, and the last log index at least [`EARLIER`] before
+    /// that.
     ended: Option<(Moment, Index, Index)>,
     courses: BTreeMap<NodeId, Course>,
     copies: BTreeMap<NodeId, Copying>,
 }
 
-/// What a member lacked at two moments.
+/// A member's lag in bytes at two points in time.
 #[derive(Debug, Clone, Copy)]
 struct Course {
     before: (Moment, u64),
     now: (Moment, u64),
 }
 
-/// A snapshot that a member takes from this node.
+/// A snapshot that a member is downloading from this node.
 #[derive(Debug, Clone, Copy)]
 struct Copying {
     index: Index,
@@ -46,7 +48,8 @@ struct Copying {
 }
 
 impl Followers {
-    /// Takes in how far the members' logs reach `now`; gives those that have been near the `last` entry for long enough.
+    /// Records the members' progress at `now`. Returns the members that have been close to the `last` entry for at
+    /// least `PROMOTE_AFTER`.
     pub fn look(&self, members: &[MemberView], log: &Log, last: Index, now: Moment) -> BTreeSet<NodeId> {
         let mut seen = self.0.lock();
         seen.copies.retain(|node, copying| {
@@ -71,7 +74,8 @@ impl Followers {
         seen.near(members, last, now)
     }
 
-    /// How many bytes a member lacks, and how long it will need for them as it goes on; none: it does not come closer.
+    /// Returns a member's lag in bytes and its estimated time to catch up. The estimate is `None` if the lag is not
+    /// decreasing.
     pub fn lacks(&self, member: &MemberView, log: &Log) -> (u64, Option<Duration>) {
         let seen = self.0.lock();
         let lacks = seen.lacks(member, log);
@@ -79,19 +83,19 @@ impl Followers {
         (lacks, course.and_then(|course| course.time_for(lacks)))
     }
 
-    /// A member begins to take a snapshot of so many bytes from this node.
+    /// Records that a member has started to download a snapshot of `bytes` bytes.
     pub fn copies(&self, node: NodeId, index: Index, bytes: u64) {
         self.0.lock().copies.insert(node, Copying { index, left: bytes });
     }
 
-    /// It has taken so many of them.
+    /// Records that the member has downloaded `bytes` more bytes of its snapshot.
     pub fn copied(&self, node: NodeId, bytes: u64) {
         if let Some(copying) = self.0.lock().copies.get_mut(&node) {
             copying.left = copying.left.saturating_sub(bytes);
         }
     }
 
-    /// Another node leads: what it has sent is not known here.
+    /// Discards all observations. They are invalid once another node is the leader.
     pub fn forget(&self) {
         *self.0.lock() = Seen::default();
     }
@@ -100,7 +104,7 @@ impl Followers {
 impl Seen {
     fn lacks(&self, member: &MemberView, log: &Log) -> u64 {
         let copying = self.copies.get(&member.node);
-        // What the snapshot holds is not sent again.
+        // Entries that the snapshot covers are not sent again.
         let from = member.matched.max(copying.map(|copying| copying.index));
         copying.map_or(0, |copying| copying.left) + log.bytes_after(from.unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! The node as a [`Cluster`]: what whoever serves the world talks to.
+//! The node's implementation of [`Cluster`], which the client-facing servers call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -40,50 +40,50 @@ use crate::snapshots::{self, Piece, Trouble};
 use crate::upkeep::Upkeep;
 use crate::{drain, readiness, troubles};
 
-/// How long whoever verifies waits for the last voter to say what it holds.
+/// Maximum time that an integrity check waits for all voters to report their digests.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The node as its own process sees it.
+/// The in-process interface to a running node.
 pub struct Handle {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// Its cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// Its group.
+    /// The Raft group.
     pub group: Group,
-    /// To the driver.
+    /// The channel to the driver.
     pub events: mpsc::UnboundedSender<Event>,
-    /// Bounds what waits.
+    /// Bounds the request queue.
     pub admission: Admission,
-    /// What the applier shows.
+    /// The applied state.
     pub published: Arc<Published>,
-    /// Moves when the group changes.
+    /// Wakes its waiters whenever the Raft group changes.
     pub group_changed: Arc<Progress>,
-    /// Threads for reads.
+    /// The thread pool for reads.
     pub readers: Readers,
     /// The voters' clocks.
     pub clocks: Clocks,
-    /// Makes reads fresh.
+    /// Obtains read indexes for linearizable reads.
     pub freshness: Freshness,
-    /// Streams.
+    /// A reader for all streams.
     pub streams: StreamReader,
-    /// Set when the node is on its way out: nothing new is taken.
+    /// Set when the node is stopping, after which new requests are rejected.
     pub stopping: AtomicBool,
-    /// Snapshots and scans.
+    /// Snapshots and scrubs.
     pub upkeep: Upkeep,
-    /// Copies for replay elsewhere.
+    /// Serves copies for offline replay.
     pub copies: Copies,
-    /// To have the leader mark where digests are compared.
+    /// The RPC client for the leader.
     pub leader: LeaderCalls,
-    /// Whether the disk has room for more.
+    /// Free disk space.
     pub room: Room,
-    /// What is counted and timed.
+    /// The node's metrics.
     pub measures: Arc<Measures>,
-    /// Its log.
+    /// The local log.
     pub log: Log,
-    /// How the members follow, while this node leads.
+    /// Replication progress of the members, while this node is the leader.
     pub followers: Followers,
-    /// Whether it is fit to lead.
+    /// Tracks whether this node is fit to lead.
     pub fitness: Fitness,
     /// The application versions that this node can run.
     pub registry: Registry,
@@ -92,7 +92,7 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// Takes what clients ask for, as long as nothing changes that.
+    /// Checks that this node can accept client requests. Returns the term and fence count for which that holds.
     fn require_serving(&self) -> Result<Reign, SubmitError> {
         let term = self.require_leading()?;
         self.require_room(Purpose::Work)?;
@@ -100,7 +100,7 @@ impl Handle {
         let fences = catalog.cluster.service.fences;
         match catalog.serves() {
             true => Ok(Reign { term, fences }),
-            // As while nobody leads: it is held until that is decided.
+            // Report this like a missing leader, so that the request is held until the takeover is decided.
             false => Err(SubmitError::NotLeader { leader: None }),
         }
     }
@@ -118,7 +118,7 @@ impl Handle {
         })
     }
 
-    /// In its first moments a cluster has a leader and not yet its first entry.
+    /// Fails until the genesis entry is applied. A new cluster briefly has a leader but no first entry.
     fn require_cluster(&self) -> Result<Arc<Catalog>, SubmitError> {
         let catalog = self.published.catalog();
         match catalog.cluster.level {
@@ -127,7 +127,7 @@ impl Handle {
         }
     }
 
-    /// Gives requests to the driver in their order. Once one is not taken, none behind it is.
+    /// Passes requests to the driver in order. After one request is rejected, all later requests are rejected too.
     fn take(&self, requests: Vec<Request>) -> Vec<Result<Replies, SubmitError>> {
         let reign = self.require_serving();
         let mut refused = reign.as_ref().err().cloned();
@@ -195,7 +195,7 @@ impl Handle {
             );
             return Ok(refused("level_too_low", reason));
         }
-        // Apply rejects a level that the cluster already has, and no member stops at it.
+        // Apply rejects a level that the cluster already has, and no member parks at such an entry.
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body.bare()
             && *level > self.published.catalog().cluster.level
             && let Some(reason) = self.not_known_by(*level, body.bare()).await
@@ -229,7 +229,7 @@ impl Handle {
             .send(Event::Propose(Box::new(body), decision))
             .map_err(|_| stopped())?;
         match decided.await.unwrap_or_else(|_| Err(unknown())) {
-            // It lay behind a fence.
+            // The entry was ordered after a fence.
             Ok(Decision::Refused {
                 code: "not_serving", ..
             }) if is_clients => Err(SubmitError::NotLeader { leader: None }),
@@ -237,8 +237,8 @@ impl Handle {
         }
     }
 
-    /// Why a level cannot be raised now: a member is not there to say that its binary knows it. What it has registered may be out of
-    /// date, where an older binary was put back.
+    /// Returns the reason why the level cannot be raised now, if there is one. Each member must be up and confirm that
+    /// it supports the level, because it may have been downgraded since it registered.
     async fn not_known_by(&self, level: Level, body: &Body) -> Option<String> {
         let nobody = BTreeSet::new();
         let without = match body {
@@ -265,7 +265,7 @@ impl Handle {
         };
         let clock = &self.leader.environment().clock;
         let deadline = clock.now() + LEVEL_ASKED_MAX;
-        // One that has just started says it soon.
+        // A member that has just started will report its level shortly.
         while missing().is_some() && clock.now() < deadline {
             self.leader.environment().sleep(EXECUTOR_INTERVAL).await;
         }
@@ -276,7 +276,8 @@ impl Handle {
         ))
     }
 
-    /// Why a node cannot join under its name: a member that has it runs. One that has only just ended is taken to run for a moment.
+    /// Returns an error message if a running member already has the joining node's name. A member that has just stopped
+    /// still counts as running for a moment.
     fn is_there(&self, newcomer: &RegisterNode) -> Option<String> {
         let (catalog, members) = (self.published.catalog(), self.group.view().members);
         let nodes = &catalog.cluster.nodes;
@@ -293,7 +294,7 @@ impl Handle {
         ))
     }
 
-    /// Why a plan is not to be: fewer members could fail at some time of it than now.
+    /// Returns the reason to reject a plan that would reduce fault tolerance at any of its steps.
     async fn degrades(&self, plan: &PlanMembers) -> Option<String> {
         let outlook = outlook(&self.group, &self.published.catalog(), Some(plan)).await;
         outlook.degrades(plan)
@@ -316,7 +317,7 @@ impl Handle {
         Outlook::from_bytes(&answer).map_err(|error| SubmitError::Unavailable(error.to_string()))
     }
 
-    /// What needs no entry: the decision was taken before, or cannot be.
+    /// Decides a skip request without an entry, if the entry was already skipped or must not be skipped.
     fn decided_here(&self, skip: &SkipEntry) -> Option<Decision> {
         if let Some(skipped) = self.published.catalog().skipped.get(&skip.entry) {
             return Some(Decision::Done { index: skipped.by });
@@ -324,7 +325,8 @@ impl Handle {
         self.may_skip(skip).err().map(|reason| refused("skip_refused", reason))
     }
 
-    /// Nothing is skipped that this node could apply: what the log says of an entry is not to be unsaid.
+    /// Allows a skip only for an entry that this node fails to apply. The effect of an applied entry must never be
+    /// revoked.
     fn may_skip(&self, skip: &SkipEntry) -> Result<(), String> {
         skip.check_size()?;
         let facts = self.published.facts();
@@ -352,10 +354,10 @@ impl Handle {
         self.readers.read(read, consistency).await
     }
 
-    /// Waits until this node shows every command acknowledged before this was asked.
+    /// Waits until this node has applied every command that was acknowledged before this call.
     async fn fresh(&self) -> Result<Index, ReadError> {
         let index = self.freshness.index().await?;
-        // The Raft crate's idea of what is applied is not ours: only our own applier's counts.
+        // Wait for this node's applier, because the Raft library's applied index does not reflect the state machine.
         self.published.applied.reach(index).await;
         match self.published.applied.get() < index {
             true => Err(ReadError::Unavailable("the node is stopping".to_owned())),
@@ -363,9 +365,9 @@ impl Handle {
         }
     }
 
-    /// Has the members say what they hold now; what came of it shows in the status.
+    /// Starts a digest comparison and waits for the reports. The result appears in the status.
     async fn compare(&self) {
-        // Without a leader, and with one of an earlier release, what was compared last must do.
+        // Without a leader, or with a leader of an earlier release, the previous comparison remains the latest.
         let Ok(Proposed::Done(mark)) = self.leader.propose(self, Body::MarkDigest).await else {
             return;
         };
@@ -374,7 +376,7 @@ impl Handle {
             let found = &facts.comparison.found;
             facts.comparison.mark >= mark && facts.catalog.voters.iter().all(|voter| found.contains_key(voter))
         });
-        // One that is down says nothing.
+        // A voter that is down never reports, so the wait needs a timeout.
         timeout(self.leader.environment(), COMPARISON_TIME_MAX, said).await.ok();
     }
 
@@ -398,7 +400,7 @@ impl Handle {
     }
 }
 
-/// What of a control entry can be large.
+/// Returns the size of a control entry for the size limit. For a module chunk, only the chunk's bytes are counted.
 fn body_bytes(body: &Body) -> usize {
     match body {
         Body::ModuleChunk(chunk) => chunk.bytes.len(),
@@ -434,7 +436,7 @@ async fn answered(taken: Result<Replies, SubmitError>) -> Result<Vec<Reply>, Sub
     taken?.await.unwrap_or_else(|_| Err(unknown()))
 }
 
-/// The reply to a request that went alone.
+/// Waits for the reply to a single request.
 async fn answered_one(taken: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
     answered(taken).await.and_then(only)
 }
@@ -567,7 +569,7 @@ impl Streams for Handle {
 
     fn streams(&self) -> BTreeMap<String, StreamStatus> {
         let catalog = self.published.catalog();
-        // One that nothing was written to yet is a stream all the same.
+        // Include declared streams that have no events yet.
         let named = catalog.streams().map(|name| (name.to_owned(), StreamStatus::default()));
         let mut streams: BTreeMap<String, StreamStatus> = named.collect();
         let compacted = self.published.kafka().1.extents;
@@ -581,7 +583,7 @@ impl Streams for Handle {
             streams.insert(name, status.unwrap_or_default());
         }
         let mut spans = self.streams.spans();
-        // Those of deleted topics are empty.
+        // Omit the partitions of deleted topics, which are empty.
         spans.retain(|name, _| !kafka::is_partition(name) || streams.contains_key(name));
         streams.extend(spans.into_iter().map(|(name, extent)| {
             let status = StreamStatus {

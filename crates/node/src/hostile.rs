@@ -1,5 +1,5 @@
-//! What peers send, given bytes that no peer would: each decoder answers without a panic and without allocating more than
-//! the bytes account for, and what it accepts it writes again with the same meaning.
+//! Fuzz tests for the peer protocol decoders. On malformed input, a decoder must not panic or allocate out of
+//! proportion to the input. Any value that it accepts must round-trip.
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
@@ -13,7 +13,8 @@ use crate::limits::PEER_FRAME_BYTES_MAX;
 use crate::mutations::{cases, hostile};
 use crate::peer::frames::{self, Frame, Hello, Kind, Welcome};
 
-/// What a decoder may hold for each byte that is there. A frame's body is asked for in one piece of a megabyte at most.
+/// Returns the maximum memory that a decoder may use for an input of the given size. A frame's body is allocated in
+/// steps of at most 1 MiB.
 fn may_hold(bytes: usize) -> usize {
     (1 << 20) + (8 << 10) + 64 * bytes
 }
@@ -57,11 +58,11 @@ fn streams() -> Vec<Vec<u8>> {
     streams
 }
 
-/// The frames that stand in `bytes`, and whether the connection would have to end.
+/// Returns the frames in `bytes`, and whether the connection would have to be closed.
 fn read_all(mut bytes: &[u8]) -> (Vec<Frame>, bool) {
     let mut found = Vec::new();
     loop {
-        // Bytes in memory never make a reader wait.
+        // Reading from memory never blocks.
         match frames::read(&mut bytes).now_or_never() {
             Some(Ok(Some(frame))) => found.push(frame),
             Some(Ok(None)) => return (found, false),
@@ -70,7 +71,7 @@ fn read_all(mut bytes: &[u8]) -> (Vec<Frame>, bool) {
     }
 }
 
-/// With the checksum that the first frame would have: else few come past it.
+/// Recomputes the first frame's checksum. Otherwise few mutated inputs would pass the checksum test.
 fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
     let length = bytes
         .first_chunk::<4>()

@@ -1,4 +1,4 @@
-//! Whose a data directory is: found in it, or asked for and written into it.
+//! The identity of a data directory, which is read from disk or assigned when the node founds or joins a cluster.
 
 use environment::{Environment, Listener, Stream};
 use machine::codec::Codec;
@@ -17,13 +17,13 @@ use crate::peer::door::Door;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::restore::RESTORE_STAGING;
 
-/// How often a node that joins asks again.
+/// Maximum number of join attempts.
 const JOIN_ATTEMPTS: u32 = 30;
 
-/// The identity of the data directory, and whether this node is to found its cluster.
+/// Loads or creates the identity of the data directory. Also returns whether this node is the founder of its cluster.
 ///
 /// # Errors
-/// The disk failed, the file cannot be used, or the cluster could not be joined.
+/// Fails on an I/O error, if the identity file is unusable, or if the cluster cannot be joined.
 pub async fn of(
     config: &Config,
     environment: &Environment,
@@ -40,7 +40,7 @@ pub async fn of(
     }
     if let Some(stored) = stored.filter(|stored| stored.node != NodeId(0)) {
         check_cluster(config, environment, listener, stored).await?;
-        // Founding again does nothing where it has been done, and finishes it where a crash came in between.
+        // Founding is idempotent, and repeating it completes a founding that a crash interrupted.
         return Ok((stored, stored.node == NodeId(1)));
     }
     if stored.is_none() {
@@ -58,17 +58,17 @@ pub async fn of(
         None => {
             let begun = stored.map(|stored| stored.cluster).filter(|cluster| cluster.0 != 0);
             let cluster = begun.unwrap_or_else(|| ClusterId(environment.chance.next_u64() | 1));
-            // Kept before the log is made, so that a start after a crash goes on with it.
+            // Store the cluster id before creating the log, so that a restart after a crash reuses it.
             identity::write(&*environment.disk, &config.data, &unfinished(cluster)).map_err(store)?;
             (cluster, NodeId(1))
         }
         Some(address) => {
-            // Kept before asking, so that asking again after a crash gives the same id.
+            // Store the nonce before joining, so that a retry after a crash gets the same node id.
             identity::write(&*environment.disk, &config.data, &unfinished(ClusterId(0))).map_err(store)?;
             join(config, environment, listener, (address, nonce)).await?
         }
     };
-    // Before the identity: a node that has one and no log has lost it.
+    // Create the log before the identity, so that an identity without a log always means that the log was lost.
     let begun = log::begin(
         &*environment.disk,
         &config.data.join("log"),
@@ -85,7 +85,8 @@ pub async fn of(
     Ok((identity, config.join.is_none()))
 }
 
-/// A log says nothing of the nonce under which its node is known, so no identity can be made up for it.
+/// Fails if a log exists without an identity. The log does not contain the node's nonce, so the identity cannot be
+/// reconstructed.
 fn require_no_log(config: &Config, environment: &Environment) -> Result<(), StartError> {
     match log::exists(&*environment.disk, &config.data.join("log")) {
         Ok(false) => Ok(()),
@@ -115,8 +116,8 @@ fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), 
     Ok(())
 }
 
-/// A node that was told to join goes on without asking, because whom it joined may be gone; but whoever answers there
-/// must not be of another cluster: the directory is then not the one that was meant.
+/// Verifies that the join address belongs to this node's cluster. A mismatch means that the wrong data directory was
+/// given. An unreachable address is not an error, because that member may no longer exist.
 async fn check_cluster(
     config: &Config,
     environment: &Environment,
@@ -143,7 +144,7 @@ async fn check_cluster(
     })
 }
 
-/// Refuses to start as a node that still answers where it ran before.
+/// Refuses to start if the same node still responds at its previous address.
 ///
 /// # Errors
 /// [`StartError::RunsElsewhere`].
@@ -153,7 +154,7 @@ pub async fn require_gone(
     listener: &dyn Listener,
     (stored, before): (&StoredIdentity, &str),
 ) -> Result<(), StartError> {
-    // That may be another name of this very port: then nobody answers but the door.
+    // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
     let door = Door::new(environment, stored.nonce);
     let hello = door.hello();
     let asked = door.meanwhile(listener, peer::connect(environment, before, &hello));
@@ -244,7 +245,7 @@ async fn ask(
     }
 }
 
-/// One call on a greeted connection.
+/// Makes one call on a connection that has completed its handshake.
 async fn ask_on(
     environment: &Environment,
     stream: &mut Box<dyn Stream>,

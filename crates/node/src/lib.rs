@@ -1,7 +1,8 @@
-//! One running node: it takes part in a Raft group, applies the log, and carries out what changes ask of it.
+//! A running node. It participates in a Raft group, applies the log, and performs the background work of changes.
 //!
-//! The way of a command: [`driver`] packs and proposes, `raft` replicates, [`applier`] applies, [`replies`] answers.
-//! It never knows HTTP or the client protocol: whoever serves the world talks to it as a [`machine::Cluster`].
+//! A command passes through these modules: [`driver`] batches and proposes it, `raft` replicates it, [`applier`]
+//! applies it, and [`replies`] delivers the reply. This crate knows nothing about HTTP or the client protocol. The
+//! client-facing servers use it through [`machine::Cluster`].
 
 mod applier;
 mod batches;

@@ -1,253 +1,255 @@
-//! Every limit of a node that is its own affair: none of them changes what the log means.
+//! Node-local limits and timeouts. None of them affects the meaning of the log.
 
 use std::time::Duration;
 
-/// Bytes of one frame between peers: the largest entry, and room for what is sent with it.
+/// Maximum size of a peer frame: the largest entry plus framing overhead.
 pub const PEER_FRAME_BYTES_MAX: usize = 32 << 20;
-/// Bytes of a peer's frames that are read at once.
+/// Size of the read buffer for a peer connection.
 pub const PEER_INPUT_BYTES: usize = 64 << 10;
-/// Connections from peers at once.
+/// Maximum number of concurrent connections from peers.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
-/// Those of one host that have yet to say hello; further ones are closed.
+/// Maximum number of connections per host that have not completed the handshake. Further connections are closed.
 pub const PEER_UNGREETED_MAX: usize = 64;
-/// Answers that one connection between peers may have to wait for.
+/// Maximum number of outstanding calls on one peer connection.
 pub const PEER_CALLS_MAX: usize = 1024;
-/// How often a node rebuilds what it cannot read before its start fails.
+/// Maximum number of rebuilds of unreadable data before startup fails.
 pub const REBUILDS_MAX: u32 = 3;
-/// How long a peer may take for its hello.
+/// Timeout for a peer's hello frame.
 pub const PEER_HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a connection to a peer may take.
+/// Timeout for connecting to a peer.
 pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// For how long calls may go unanswered before another connection to the peer is tried beside theirs: a connection may be dead
-/// without saying so. Twice as long each time that one was as silent.
+/// Time without a response after which a second connection to the peer is tried, because the first may have failed
+/// silently. It doubles each time that the new connection is also silent.
 pub const PEER_SILENCE: Duration = Duration::from_millis(200);
-/// Twice as long up to this.
+/// Upper bound for the doubling of [`PEER_SILENCE`].
 pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(5);
-/// How long a call waits for that connection, before it goes by the silent one.
+/// Time that a call waits for the new connection before it uses the silent one.
 pub const PEER_RENEWAL: Duration = Duration::from_millis(20);
-/// How long an attempt to connect to a peer goes on alone before another one is made beside it: a first packet that was lost is
-/// sent again only after a second.
+/// Delay before a second, parallel connection attempt. The OS retransmits a lost SYN only after one second.
 pub const PEER_CONNECT_AGAIN: Duration = Duration::from_millis(200);
-/// How long a follower may take to make entries durable before the connection to it is made anew.
+/// Time that a follower may take to sync entries before its connection is reestablished.
 pub const PEER_APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a vote waits for earlier log writes. After it the node stops.
 pub const LOG_STALL_MAX: Duration = Duration::from_secs(30);
-/// How long a call to a peer other than of Raft may take.
+/// Timeout for peer calls other than Raft's.
 pub const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the leader may take for a client's command that another node passes on: whoever waits for it has limits of their own.
+/// Timeout for a command that is forwarded to the leader. It is long because the original caller has its own timeout.
 pub const PEER_SUBMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Bytes of answers to a batch after which no more go in one frame.
+/// Size of a forwarded batch's replies at which no more replies are added to a frame.
 pub const BATCH_PART_BYTES: usize = 1 << 20;
-/// Batches from other nodes at once.
+/// Maximum number of concurrent batches forwarded by other nodes.
 pub const BATCHES_MAX: usize = 256;
-/// How long the last answers to a batch wait for the node that passed it on.
+/// Time for which a batch's last replies are retained for the forwarding node.
 pub const BATCH_IDLE_MAX: Duration = Duration::from_secs(600);
 
-/// Bytes of a survivor's log that are read at once.
+/// Read size for a surviving node's log during recovery.
 pub const RECOVERY_READ_BYTES: usize = 4 << 20;
 
-/// Fuel after which a page of events that are brought into an earlier version ends: about a second of a reader's time.
+/// Fuel limit for one page of downcast events, which is about one second of a reader thread's time.
 pub const DOWNCAST_PAGE_FUEL: u64 = 200_000_000;
-/// Requests that wait for their turn or their reply; past it the node answers that it is overloaded.
+/// Maximum number of requests that are queued or awaiting a reply. Beyond it, the node reports that it is overloaded.
 pub const REQUESTS_WAITING_MAX: usize = 65_536;
-/// Bytes of those.
+/// Maximum total size of the requests that are queued or awaiting a reply.
 pub const REQUESTS_WAITING_BYTES_MAX: usize = 256 << 20;
-/// Entries proposed and not yet applied.
+/// Maximum number of entries that are proposed but not yet applied.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
-/// Bytes of requests packed into one entry, about.
+/// Approximate maximum size of the requests in one entry.
 pub const ENTRY_PACK_BYTES: usize = 1 << 20;
 
-/// Entries sent to a follower in one frame.
+/// Maximum number of entries sent to a follower in one frame.
 pub const APPEND_ENTRIES_MAX: u64 = 512;
-/// Bytes of entries read from the log at once.
+/// Maximum size of the entries in one read from the log.
 pub const APPEND_BYTES_MAX: usize = 4 << 20;
 
-/// Bytes of entries that wait for the applier in memory; those past it are read from the log again.
+/// Maximum size of the entries queued in memory for the applier. Further entries are read back from the log.
 pub const APPLY_QUEUE_BYTES_MAX: usize = 64 << 20;
-/// How many of them.
+/// Maximum number of entries queued in memory for the applier.
 pub const APPLY_QUEUE_ENTRIES_MAX: usize = 65_536;
-/// Entries applied under one hold of the state.
+/// Maximum number of entries applied while holding the state lock once.
 pub const APPLY_BATCH_MAX: usize = 64;
-/// How long a parked applier waits before it looks again, unless something wakes it.
+/// Retry interval of a parked applier, unless it is woken earlier.
 pub const PARK_RETRY: Duration = Duration::from_millis(200);
-/// Bytes of written rows after which a checkpoint is due.
+/// Size of the dirty rows that triggers a checkpoint.
 pub const CHECKPOINT_BYTES: usize = 32 << 20;
-/// Time spent on entries after which a checkpoint is due: a restart applies them again, for as long.
+/// Apply time that triggers a checkpoint. It bounds the time for replay after a restart.
 pub const CHECKPOINT_APPLYING: Duration = Duration::from_millis(1_500);
-/// Time after which a checkpoint is due, if anything was written.
+/// Interval after which a checkpoint is written if any row is dirty.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A peer that was not heard from for this long, and does not answer, counts as lost. Only for showing.
+/// Time without contact after which an unresponsive peer is reported as down. It is used only for monitoring.
 pub const PEER_SILENT: Duration = Duration::from_secs(1);
-/// A checkpoint that takes this long is worth a warning.
+/// Checkpoint duration above which a warning is logged.
 pub const CHECKPOINT_SLOW: Duration = Duration::from_secs(10);
-/// An entry that takes this long to apply is worth a warning.
+/// Apply time of one entry above which a warning is logged.
 pub const APPLY_SLOW: Duration = Duration::from_millis(500);
-/// How long after it was told that requests are refused for overload it is told again.
+/// Minimum interval between overload warnings.
 pub const OVERLOAD_AGAIN: Duration = Duration::from_secs(10);
-/// Entries whose times are kept, for traces.
+/// Number of recent entries whose timings are retained for traces.
 pub const ENTRY_TIMES: usize = 1024;
 
-/// Threads that answer reads.
+/// Number of threads that serve reads.
 pub const READERS: usize = 2;
-/// Reads that wait for a thread.
+/// Maximum number of reads that wait for a thread.
 pub const READS_WAITING_MAX: usize = 4096;
 
-/// Milliseconds between a leader's heartbeats, where the nodes are close to each other. Where they are far apart this time and
-/// the next two are longer, all by the same factor: see [`crate::distances`].
+/// Heartbeat interval on a low-latency network, in milliseconds. With higher latency, this and the election timeouts
+/// are scaled by the same factor: see [`crate::distances`].
 pub const HEARTBEAT_MS: u64 = 50;
-/// Milliseconds without one after which a follower seeks votes: from.
+/// Minimum election timeout, in milliseconds.
 pub const ELECTION_MS_MIN: u64 = 200;
-/// To.
+/// Maximum election timeout, in milliseconds.
 pub const ELECTION_MS_MAX: u64 = 450;
-/// How many times as long a call to a peer may take as the Raft crate gives it, which is no longer than the time between two
-/// heartbeats: an answer that comes later is as good, for the lease is nine times as long.
+/// Factor by which the Raft library's call timeout is extended. The library allows only one heartbeat interval, but a
+/// later response is still useful because the lease is nine times as long.
 pub const CALL_PATIENCE: u32 = 6;
-/// Round trips to a peer that are kept: half of them were shorter than what counts.
+/// Number of round-trip samples retained per peer. Their median is used.
 pub const ROUND_TRIPS: usize = 9;
-/// How many times as long as between close nodes all these times become, at most: for half a second of round trip.
+/// Maximum factor by which heartbeat and election timeouts are scaled. It is reached at a round trip of 500 ms.
 pub const SLOWER_MAX: u32 = 10;
-/// How long elections are counted for, to be shown.
+/// Period over which recent elections are counted for the status.
 pub const ELECTIONS_KEPT: Duration = Duration::from_secs(600);
-/// How many of them.
+/// Maximum number of recent elections that are retained.
 pub const ELECTIONS_MAX: usize = 1000;
-/// Milliseconds over which followers spread their call for votes once a leader's process has gone.
+/// Range over which followers stagger their elections after the leader's process has exited, in milliseconds.
 pub const SUCCESSION_SPREAD_MS: u64 = 100;
-/// How often a follower then calls for them before it waits as it would for a leader that is merely silent.
+/// Number of such early election attempts before a follower falls back to the normal election timeout.
 pub const SUCCESSION_ATTEMPTS: usize = 3;
-/// How long the leader leaves a window of a rehearsal open before it opens the next.
+/// Time for which the leader leaves a rehearsal window open before it opens the next one.
 pub const REHEARSAL_WINDOW: Duration = Duration::from_secs(1);
-/// Entries that may wait for the applier before it leaves the rest of a window to other nodes: one that falls behind would be
-/// a slow successor.
+/// Apply backlog, in entries, above which a node leaves the rest of a rehearsal window to other nodes. A lagging node
+/// would be slow to take over as leader.
 pub const REHEARSAL_BEHIND: usize = 1_000;
-/// How long a node waits before it looks at its rows again, where that failed.
+/// Delay before retrying a failed row verification.
 pub const VERIFICATION_RETRY: Duration = Duration::from_secs(5);
-/// How far apart batches of converted rows are, at the pace that was asked for.
+/// Interval between row conversion batches at the configured rate.
 pub const CONVERSION_STEP: Duration = Duration::from_millis(20);
-/// The time between two batches, in times of what the first of them took, where a change waits for them.
+/// Minimum pause between batches that a change is waiting for, as a multiple of the previous batch's duration.
 pub const FILLING_SHARE: u32 = 1;
-/// And where nobody does.
+/// Minimum pause between other background batches, as a multiple of the previous batch's duration.
 pub const CONVERSION_SHARE: u32 = 3;
-/// Rows of another cluster that one entry takes.
+/// Maximum number of migrated rows in one entry.
 pub const ARRIVAL_ROWS: usize = 1000;
-/// And where their application takes no commands yet, so that nobody waits for the entry.
+/// Maximum number of migrated rows in one entry if the application accepts no commands yet, so that no client waits
+/// behind the entry.
 pub const ARRIVAL_ROWS_UNSERVED: usize = 4000;
-/// Bytes of them, before the last one.
+/// Size of the migrated rows at which an entry is full. The last row may exceed it.
 pub const ARRIVAL_BYTES: usize = 1 << 20;
-/// For how long another cluster is asked for rows before that is told.
+/// Timeout for a request to another cluster, after which the failure is reported.
 pub const MIGRATION_CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two looks at what has changed in another cluster.
+/// Poll interval for changes in another cluster.
 pub const MIGRATION_FOLLOW_PAUSE: Duration = Duration::from_millis(100);
-/// For how long a cluster that is to hand over may not answer before that is given up; once it has stopped, it is asked for ever.
+/// Time for which the source of a takeover may be unresponsive before the takeover is aborted. Once the source is
+/// fenced, requests are retried indefinitely.
 pub const TAKEOVER_SILENCE_MAX: Duration = Duration::from_secs(10);
-/// How far behind the other cluster this one may be when that stops; a tenth of the time waited comes to it.
+/// Maximum replication lag at which the source is fenced. A tenth of the time already waited is added to it.
 pub const TAKEOVER_LAG: Duration = Duration::from_millis(200);
-/// How long this one tries to come so near.
+/// Maximum time that a takeover waits for the lag to become small enough.
 pub const TAKEOVER_WAIT_MAX: Duration = Duration::from_secs(600);
-/// How often is looked whether the other cluster still waits.
+/// Interval between checks that the source cluster is still fenced.
 pub const TAKEOVER_LOOK: Duration = Duration::from_millis(500);
-/// The time before it is asked again.
+/// Delay before a takeover request is retried.
 pub const TAKEOVER_PAUSE: Duration = Duration::from_millis(100);
-/// The time before another cluster is asked again that gave no rows.
+/// Delay before retrying a failed read from another cluster.
 pub const MIGRATION_RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often the leader looks whether a change or a member has a step due, beside being woken.
+/// Poll interval of background tasks, in addition to wake-ups when the applied state changes.
 pub const EXECUTOR_INTERVAL: Duration = Duration::from_millis(200);
-/// How long every member knows the next level before the leader raises it: for as long an operator can still go back to the old
-/// binary without saying anything.
+/// Time for which every member must support the next level before the leader raises it. During this time, an operator
+/// can downgrade without holding the level.
 pub const RAISE_LEVEL_AFTER: Duration = Duration::from_secs(600);
-/// How long a node that starts waits for the others to say what they know it to have held.
+/// Time that a starting node waits for the other members to report the last entry that they know it stored.
 pub const MEMORY_ASKED_MAX: Duration = Duration::from_secs(1);
-/// How long is waited for members to say whether their binaries know a level that is to be raised.
+/// Time to wait for the members to confirm that they support a level before it is raised.
 pub const LEVEL_ASKED_MAX: Duration = Duration::from_secs(5);
-/// How long a voter is silent before a change of an application goes on without it.
+/// Time for which a voter may be unresponsive before an upgrade proceeds without it.
 pub const ABSENT_AFTER: Duration = Duration::from_secs(5);
-/// How often a node asks the voters for their clocks.
+/// Interval between polls of the other members' clocks.
 pub const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a node looks how slow it is.
+/// Interval between samples of a node's own slowness.
 pub const FITNESS_INTERVAL: Duration = Duration::from_secs(1);
-/// A leader to which no client has brought a command for so long asks the others whether clients can reach it; and how long an answer
-/// of its port may take.
+/// Time without a direct client command after which the leader asks the other members whether its client port is
+/// reachable.
 pub const REACH_INTERVAL: Duration = Duration::from_secs(10);
-/// See [`REACH_INTERVAL`].
+/// Timeout for connecting to a member's client port. See [`REACH_INTERVAL`].
 pub const REACH_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a peer may take to answer that.
+/// Timeout for reading a peer's clock.
 pub const CLOCK_CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// For how long what a peer's clock has shown counts.
+/// Time for which a reading of a peer's clock remains valid.
 pub const CLOCK_KEPT: Duration = Duration::from_secs(10);
-/// A clock that is off by this much from what a majority's show is worth a warning.
+/// Clock skew, relative to the majority, above which a warning is logged.
 pub const CLOCK_OFF_MAX: Duration = Duration::from_secs(5);
-/// How soon members are compared again where they differ: one that was rebuilt says so only then.
+/// Interval between digest comparisons while members differ. A rebuilt member is seen to match only at the next
+/// comparison.
 pub const COMPARE_AGAIN: Duration = Duration::from_secs(30);
-/// How often the leader looks whether streams hold more than is to be kept.
+/// Interval between the leader's checks of stream retention.
 pub const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the leader looks whether there is a module that nothing needs.
+/// Interval between the leader's checks for unused versions and modules.
 pub const COLLECTION_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a voter is gone before a node that came under its name takes its place.
+/// Time for which a voter must be unresponsive before a node that joined under its name replaces it.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30);
-/// For how long a learner is near the end of the log before it votes.
+/// Time for which a learner must stay caught up before it is promoted.
 pub const PROMOTE_AFTER: Duration = Duration::from_millis(500);
-/// Entries by which a learner may lag behind when it is made a voter.
+/// Maximum lag, in entries, at which a learner counts as caught up.
 pub const PROMOTE_LAG_MAX: u64 = 64;
 
-/// Bytes of entries applied after which the next snapshot is due, unless options say otherwise.
+/// Default size of the applied entries that triggers a snapshot.
 pub const SNAPSHOT_LOG_BYTES: u64 = 256 << 20;
-/// Bytes of a snapshot from which on the next one is due only after half as many of log, if that is more.
+/// Snapshot size from which the snapshot interval is at least half of the snapshot's size.
 pub const SNAPSHOT_LARGE_BYTES: u64 = 64 << 20;
-/// Entries that are kept in the log behind the newest snapshot, unless options say otherwise: a node that was away for no
-/// longer needs no snapshot.
+/// Default number of entries retained in the log before the newest snapshot. A node that lags by fewer entries catches
+/// up without a snapshot.
 pub const LOG_KEEP_ENTRIES: u64 = 10_000;
 /// Lower bound of the byte limit on those entries. It equals the smallest log segment, the unit in which space is freed.
 pub const LOG_KEEP_BYTES_MIN: u64 = 8 << 20;
-/// Bytes of the snapshot from before a change and of the log behind it that are kept for replay, unless options say otherwise.
+/// Default size limit for the data retained for replay: the snapshot from before a change, and the log after it.
 pub const REPLAY_KEEP_BYTES: u64 = 1 << 30;
-/// Entries that are purged from the log at once, at least.
+/// Minimum number of entries purged from the log at a time.
 pub const LOG_PURGE_ENTRIES_MIN: u64 = 64;
-/// Time between two scans of everything that lies on disk, unless options say otherwise.
+/// Default interval between scrubs of all data on disk.
 pub const SCAN_INTERVAL: Duration = Duration::from_secs(3600);
-/// Snapshots kept: the newest, and the one before it for those who are still fetching it.
+/// Number of snapshots retained: the newest, and the previous one for downloads that are still in progress.
 pub const SNAPSHOTS_KEPT: usize = 2;
-/// Older ones that are kept as long as somebody fetches them.
+/// Maximum number of older snapshots that are retained while they are being downloaded.
 pub const SNAPSHOTS_IN_USE_MAX: usize = 2;
-/// Bytes of a snapshot or a segment sent in one frame.
+/// Size of a snapshot or segment chunk, which is sent in one frame.
 pub const SNAPSHOT_PIECE_BYTES: usize = 1 << 20;
-/// How long a peer may take to make a snapshot for this node.
+/// Timeout for a peer to create a snapshot for this node.
 pub const SNAPSHOT_MAKE_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long a peer may take to send one piece.
+/// Timeout for a peer to send one snapshot chunk.
 pub const SNAPSHOT_PIECE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a node that must be rebuilt waits before it asks the others again.
+/// Delay before a rebuilding node contacts the other members again.
 pub const REBUILD_RETRY: Duration = Duration::from_secs(1);
-/// Bytes of rows written at once when a snapshot is installed.
+/// Size of one write batch when a snapshot is installed.
 pub const INSTALL_BATCH_BYTES: usize = 8 << 20;
-/// How often a leader asks a node whether it has installed its snapshot.
+/// Interval at which the leader polls a node that is installing its snapshot.
 pub const SNAPSHOT_POLL: Duration = Duration::from_millis(200);
-/// For how long a leader offers the same snapshot to a node that cannot be reached.
+/// Time for which the leader keeps offering the same snapshot to an unreachable node.
 pub const SNAPSHOT_OFFER_TIME: Duration = Duration::from_secs(60);
-/// How long a node that has registered waits for that to show here before it does so again.
+/// Time that a node waits for its registration to be applied locally before it registers again.
 pub const ANNOUNCE_AGAIN: Duration = Duration::from_secs(2);
-/// How often the upkeep looks whether something is due.
+/// Poll interval of the maintenance tasks.
 pub const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Bytes that must be free on the disk, unless options say otherwise: below it the node takes no writes.
+/// Default free disk space below which the node rejects writes.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
-/// Bytes that must be free for a node to start: below it, it waits.
+/// Free disk space that a node needs in order to start. With less, it waits.
 pub const DISK_START_BYTES_MIN: u64 = 16 << 20;
-/// Bytes of an entry that may use the reserve, since it makes room or ends a change.
+/// Maximum size of an entry that may use the disk reserve because it frees space or ends a change.
 pub const RELIEF_BYTES_MAX: usize = 64 << 10;
 
-/// Rows that replay takes from a snapshot, or from the machine that it forks, at once.
+/// Number of rows that replay loads at a time from a snapshot or a forked state machine.
 pub const REPLAY_LOAD_ROWS: usize = 4096;
-/// Bytes of a recording.
+/// Maximum size of a recording.
 pub const RECORDING_BYTES_MAX: usize = 64 << 20;
-/// Bytes of a file of the node's state that replay copies at once, to look at its checkpoint.
+/// Buffer size with which replay copies a node's state files in order to read its checkpoint.
 pub const REPLAY_COPY_BYTES: usize = 1 << 20;
 
-/// Bytes of entries that a copy is given at once.
+/// Maximum size of one page of entries in a copy.
 pub const COPY_PAGE_BYTES: usize = 1 << 20;
-/// How many of them.
+/// Maximum number of entries in one page of a copy.
 pub const COPY_PAGE_ENTRIES: u64 = 4096;
-/// A copy that is asked for nothing for this long has ended.
+/// Idle time after which a copy expires.
 pub const COPY_IDLE: Duration = Duration::from_secs(30);
-/// How often a node says anew whether it could do with connections as they are planned, at most.
+/// Minimum interval between a node's readiness reports for a planned TLS change.
 pub const SECURITY_SAID_AGAIN: Duration = Duration::from_secs(5);

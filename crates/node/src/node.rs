@@ -26,55 +26,56 @@ use crate::measures::Observed;
 use crate::start;
 use crate::upkeep::Upkeep;
 
-/// What a node is started with.
+/// The configuration of a node.
 pub struct Config {
-    /// For people.
+    /// The node's human-readable name.
     pub name: String,
-    /// Its data directory.
+    /// Path of the data directory.
     pub data: PathBuf,
-    /// `HOST:PORT` under which peers reach it.
+    /// The `HOST:PORT` at which peers reach this node.
     pub peer_address: String,
-    /// `HOST:PORT` under which clients reach it.
+    /// The `HOST:PORT` at which clients reach this node.
     pub http_address: String,
-    /// `HOST:PORT` that Kafka's clients are told; empty: it does not serve them.
+    /// The `HOST:PORT` that is advertised to Kafka clients, or empty if the node does not serve them.
     pub kafka_address: String,
-    /// A member's peer address: a node without data joins its cluster, and one that has lost sight of the others looks for them
-    /// there. None: a node without data founds a new cluster.
+    /// The peer address of an existing member. A node without data joins that member's cluster, and a node that cannot
+    /// reach the others uses it for discovery. If `None`, a node without data creates a new cluster.
     pub join: Option<String>,
-    /// Where it stands: members of one zone may fail together. Empty: nobody has said.
+    /// The node's failure zone, or empty if unspecified. Members in the same zone may fail together.
     pub zone: String,
-    /// Whether it was given its name: then it may take the place of the member of that name.
+    /// Whether the name was set explicitly, which allows the node to replace a member with the same name.
     pub named: bool,
-    /// It joins to follow without a vote.
+    /// Whether the node joins as a permanent learner.
     pub learner: bool,
-    /// What it can run.
+    /// The applications that the node can run.
     pub registry: Registry,
-    /// The highest level of the log's entries that it knows.
+    /// The highest level that the node supports.
     pub level_max: Level,
-    /// The log.
+    /// Storage options for the log.
     pub log: LogOptions,
-    /// The state.
+    /// Storage options for the state.
     pub state: StateOptions,
-    /// Streams.
+    /// Storage options for streams.
     pub streams: StreamOptions,
-    /// Of streams, what is kept, while this node leads.
+    /// Retention limits for streams, which apply while this node is the leader.
     pub retention: Retention,
-    /// Snapshots, scans, and room on the disk.
+    /// Options for snapshots, scrubs and the disk reserve.
     pub upkeep: UpkeepOptions,
 }
 
-/// How a node keeps itself sound.
+/// Options for a node's background maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UpkeepOptions {
-    /// Bytes of entries applied after which the next snapshot is due.
+    /// Size in bytes of the applied entries that triggers a snapshot.
     pub snapshot_log_bytes: u64,
-    /// Entries kept in the log behind the newest snapshot.
+    /// Number of entries retained in the log before the newest snapshot.
     pub log_keep_entries: u64,
-    /// Bytes of snapshot and log that are kept so that replay can cross a change, at most; zero: nothing is kept for that.
+    /// Maximum size in bytes of the snapshot and log that are retained to allow a replay across a change. Zero disables
+    /// this retention.
     pub replay_keep_bytes: u64,
-    /// Time between two scans of everything on disk.
+    /// Interval between scrubs of all data on disk.
     pub scan_interval: Duration,
-    /// Bytes that must be free on the disk: below it the node takes no writes.
+    /// Free disk space in bytes below which the node rejects writes.
     pub disk_reserve_bytes: u64,
 }
 
@@ -90,16 +91,16 @@ impl Default for UpkeepOptions {
     }
 }
 
-/// Why a node did not start.
+/// An error that prevented a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Another process has the data directory.
+    /// Another process has locked the data directory.
     #[error("{0} is in use by another process: stop that one, or give this node a directory of its own (--data)")]
     InUse(PathBuf),
-    /// The disk failed, or what lies there cannot be used.
+    /// An I/O operation failed, or the stored data is unusable.
     #[error("{0}")]
     Store(String),
-    /// The directory belongs to another cluster than the one to join.
+    /// The data directory belongs to a different cluster from the one to join.
     #[error(
         "{} belongs to a node of cluster {found}, and the node at {address} (--join) is one of cluster {wanted}: \
          give this node a directory of its own (--data), or leave --join out to go on with what lies there",
@@ -108,20 +109,20 @@ pub enum StartError {
     OtherCluster {
         /// The data directory.
         data: PathBuf,
-        /// Whose it is.
+        /// Id of the cluster that the directory belongs to.
         found: String,
-        /// Whom it was to join.
+        /// The join address.
         address: String,
-        /// Whose that is.
+        /// Id of the cluster at the join address.
         wanted: String,
     },
-    /// It was told to join itself.
+    /// The join address is the node's own address.
     #[error(
         "--join names this node itself ({0}): name the peer address of another member, or leave --join out on the one node that \
          founds the cluster"
     )]
     JoinsItself(String),
-    /// The node runs already, elsewhere.
+    /// The same node is already running at another address.
     #[error(
         "{} belongs to node {node}, which runs and answers at {address}: two processes with one identity would lose acknowledged \
          commands. If this is a copy, give the node an empty directory (--data) and let it join as a new member (--join); if the \
@@ -131,12 +132,12 @@ pub enum StartError {
     RunsElsewhere {
         /// The data directory.
         data: PathBuf,
-        /// Whose it is.
+        /// The node that the directory belongs to.
         node: NodeId,
-        /// Where that node answers.
+        /// The address at which that node is running.
         address: String,
     },
-    /// The cluster goes on without the node.
+    /// The node has been removed from the cluster.
     #[error("{0}")]
     Removed(String),
     /// The cluster could not be joined.
@@ -145,14 +146,14 @@ pub enum StartError {
          `seachange status` shows them"
     )]
     Join {
-        /// Whom it asked.
+        /// The join address.
         address: String,
-        /// What went wrong.
+        /// The error from the last attempt.
         why: String,
     },
 }
 
-/// One running node.
+/// A running node.
 pub struct Node {
     pub(crate) handle: Arc<Handle>,
     pub(crate) environment: Environment,
@@ -167,7 +168,7 @@ pub struct Node {
 
 type Endings = Option<mpsc::UnboundedReceiver<Ending>>;
 
-/// Given back when whoever asked waits no longer.
+/// A guard that puts the receiver back if the wait is cancelled.
 struct Borrowed<'a> {
     home: &'a Mutex<Endings>,
     endings: Endings,
@@ -180,7 +181,8 @@ impl Drop for Borrowed<'_> {
 }
 
 impl Node {
-    /// Starts a node over a backend for its state and a socket for its peers.
+    /// Starts a node. `backend` opens the state backend for a directory, and `peer_listener` accepts connections from
+    /// peers.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -193,37 +195,37 @@ impl Node {
         start::start(config, environment, Box::new(backend), peer_listener).await
     }
 
-    /// The node as whoever serves the world sees it.
+    /// Returns the interface that the client-facing servers use.
     #[must_use]
     pub fn cluster(&self) -> Arc<dyn Cluster> {
         self.handle.clone()
     }
 
-    /// What Kafka's clients see beside that.
+    /// Returns the additional interface for Kafka clients.
     #[must_use]
     pub fn topics(&self) -> Arc<dyn machine::Topics> {
         self.handle.clone()
     }
 
-    /// The node as it shows itself to whoever watches it.
+    /// Returns the monitoring handle.
     #[must_use]
     pub fn observed(&self) -> Arc<Observed> {
         self.observed.clone()
     }
 
-    /// Its log, for whoever compares it with those of others.
+    /// Returns the node's log, for example to compare it with other nodes' logs.
     #[must_use]
     pub fn log(&self) -> Log {
         self.log.clone()
     }
 
-    /// What keeps the node sound: snapshots and scans.
+    /// Returns the handle for snapshots and scrubs.
     #[must_use]
     pub fn upkeep(&self) -> Upkeep {
         self.upkeep.clone()
     }
 
-    /// Ends when the node cannot go on as it is, with what to do; never before. Asked by one at a time.
+    /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
     pub async fn ended(&self) -> Ending {
         let mut endings = Borrowed {
             home: &self.endings,
@@ -241,7 +243,7 @@ impl Node {
         };
         let ending = async {
             match endings.endings.as_mut() {
-                // The condition lives as long as the node: the channel never closes before.
+                // The sender lives as long as the node, so the channel does not close earlier.
                 Some(receiver) => receiver.recv().await,
                 None => None,
             }
@@ -259,20 +261,20 @@ impl Node {
         }
     }
 
-    /// Hands leadership over if this node has it, and takes nothing new: what is under way still gets its answer.
+    /// Transfers leadership if this node is the leader, and rejects new requests. Requests in progress still complete.
     pub async fn prepare_to_stop(&self) {
         self.hand_over().await;
         self.handle.stopping.store(true, Ordering::Release);
     }
 
-    /// Writes a checkpoint, and ends.
+    /// Writes a checkpoint and stops the node.
     pub async fn shutdown(self) {
         let (done, checkpointed) = oneshot::channel();
         if self.orders.send(Order::Stop(done)).is_ok() {
             checkpointed.await.ok();
         }
         self.handle.group.shutdown().await;
-        // The driver may have ended by itself.
+        // The driver may have exited already.
         self.handle.events.send(Event::Stop).ok();
         self.handle.published.close();
         self.handle.group_changed.close();

@@ -1,11 +1,11 @@
-//! An index that others wait for.
+//! A log index that tasks can wait on.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use environment::channel::Notify;
 use machine::Index;
 
-/// An index that moves, and wakes those who wait for it.
+/// An atomic index that wakes waiting tasks whenever it is updated.
 #[derive(Debug, Default)]
 pub struct Progress {
     index: AtomicU64,
@@ -14,53 +14,53 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Where it stands.
+    /// Returns the current index.
     pub fn get(&self) -> Index {
         Index(self.index.load(Ordering::Acquire))
     }
 
-    /// Moves it, either way.
+    /// Sets the index, which may decrease.
     pub fn set(&self, index: Index) {
         self.index.store(index.0, Ordering::Release);
         self.moved.notify_waiters();
     }
 
-    /// Moves it forward only.
+    /// Raises the index to `index`, unless it is already higher.
     pub fn advance(&self, index: Index) {
         self.index.fetch_max(index.0, Ordering::AcqRel);
         self.moved.notify_waiters();
     }
 
-    /// Ends all waits: the node is stopping.
+    /// Ends all current and future waits. Called when the node stops.
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.moved.notify_waiters();
     }
 
-    /// Whether the node is stopping.
+    /// Returns whether [`Progress::close`] has been called.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Ends when it is closed.
+    /// Waits until [`Progress::close`] is called.
     pub async fn closed(&self) {
         self.until(|| false).await;
     }
 
-    /// Wakes all who wait, to look again.
+    /// Wakes all waiting tasks so that they recheck their conditions.
     pub fn wake(&self) {
         self.moved.notify_waiters();
     }
 
-    /// Ends when it is at least `index`, or closed.
+    /// Waits until the index is at least `index`, or until closed.
     pub async fn reach(&self, index: Index) {
         self.until(|| self.get() >= index).await;
     }
 
-    /// Ends when `met` holds, looked at after each move, or when closed.
+    /// Waits until `met` returns true, or until closed. The condition is rechecked after each update.
     pub async fn until(&self, mut met: impl FnMut() -> bool) {
         loop {
-            // Asked to be woken before looking, so that no move is missed in between.
+            // Register for notification before checking the condition, so that no update is missed.
             let moved = self.moved.notified();
             futures::pin_mut!(moved);
             moved.as_mut().enable();

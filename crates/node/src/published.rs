@@ -1,4 +1,4 @@
-//! What the applier shows to everybody else on this node.
+//! The state that the applier publishes to the node's other tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,74 +9,78 @@ use parking_lot::{Mutex, RwLock};
 use crate::progress::Progress;
 use crate::quarantine::kept;
 
-/// The machine as of its last entry, without its tables.
+/// The state machine's metadata, without its tables, as of the last applied entry.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
-    /// Applied so far.
+    /// Index of the last applied entry.
     pub applied: Index,
-    /// Log time.
+    /// Log time of that entry.
     pub time: TimeMs,
-    /// The digest.
+    /// The digest after that entry.
     pub digest: StateDigest,
-    /// Applications, changes, nodes.
+    /// Metadata about applications, changes and members.
     pub catalog: Arc<Catalog>,
-    /// Named consumers.
+    /// Positions of the named consumers.
     pub consumers: Arc<Consumers>,
-    /// Groups and compacted partitions.
+    /// Kafka consumer groups and compacted partitions.
     pub kafka: machine::kafka::State,
-    /// What nodes say of their digests.
+    /// The digests that the nodes reported for the last mark.
     pub comparison: Arc<Comparison>,
-    /// This node's own digest before the last mark.
+    /// The index of the last mark, and this node's digest before that entry.
     pub marked: Option<(Index, StateDigest)>,
-    /// When the next timer is due, by log time.
+    /// Log time at which the next timer is due.
     pub timer_next: Option<TimeMs>,
-    /// Why nothing is applied, if so.
+    /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
-    /// The entry at which the program may not fail again, if that is why nothing is applied.
+    /// Index of the quarantined entry, if that is why the node is parked.
     pub failed_at: Option<Index>,
 }
 
 impl Facts {
-    /// Returns the time of the next timer or row expiry that this cluster has to run. A cluster that does not serve runs none.
+    /// Returns the time of the next timer or row expiry that this cluster has to run. A cluster that is not serving
+    /// runs none.
     pub fn timer_to_run(&self) -> Option<TimeMs> {
         self.timer_next.filter(|_| self.catalog.serves())
     }
 
-    /// The members that did not hold what the others held when that was compared last.
+    /// Returns the members whose digest differed from the others at the last comparison.
     pub fn differing(&self) -> BTreeSet<NodeId> {
         self.comparison.differing(&self.catalog.voters)
     }
 }
 
-/// Members as which more than one process runs, and where those say that they are.
+/// Members whose id is used by several processes, with the advertised address of each process.
 pub type Twins = BTreeMap<NodeId, BTreeSet<String>>;
 
-/// What the applier shows.
+/// The applied state and related node-local status, shared by all tasks of a node.
 #[derive(Debug, Default)]
 pub struct Published {
     facts: RwLock<Facts>,
-    /// What this node found in a rehearsal, and has not said in the log yet.
+    /// Rehearsal results that this node has not reported through the log yet.
     rehearsed: Mutex<Vec<Rehearsed>>,
-    /// Changes whose new version cannot take over here, since this program itself failed when it was tried, and how.
+    /// Changes for which this node is not ready because the server itself failed while testing the new version, with
+    /// the reasons.
     unfit: Mutex<BTreeMap<ChangeId, String>>,
-    /// Members as which two processes run, and where those are.
+    /// Members whose id is used by several processes.
     twins: Mutex<Twins>,
-    /// The reason that no cluster serves, with the state of this cluster for which that was established.
+    /// The reason why no cluster is serving, with the service state of this cluster for which that was established.
     service_fault: Mutex<Option<(Service, String)>>,
-    /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster serves.
+    /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
+    /// serving.
     pub started: Progress,
-    /// Moves with the applied index.
+    /// Tracks the applied index.
     pub applied: Progress,
-    /// The applied index as of which this node has made all code ready that it needs, or found that it cannot.
+    /// The applied index up to which this node has prepared all required code, successfully or not.
     pub prepared: Progress,
-    /// Woken when the catalog changes or the applier parks or goes on; its index means nothing.
+    /// Advances when the catalog or the digest comparison changes, or when the applier parks or resumes. Its value is a
+    /// counter, not a log index.
     pub changed: Progress,
-    /// Closed, once, when the node stops.
+    /// Closed when the node stops.
     pub stop: Progress,
 }
 
 impl Published {
-    /// Shows the facts as they are now.
+    /// Publishes the state after an apply batch, and wakes waiting tasks.
     pub fn publish(&self, facts: Facts) {
         let news = {
             let mut shown = self.facts.write();
@@ -98,17 +102,18 @@ impl Published {
         self.facts.write().kafka.append_times.clone_from(&kafka.append_times);
     }
 
-    /// Keeps what was found in a rehearsal for whoever says it in the log; shown with the next facts.
+    /// Queues rehearsal results for the task that reports them through the log.
     pub fn keep_rehearsed(&self, found: Vec<Rehearsed>) {
         self.rehearsed.lock().extend(found);
     }
 
-    /// What was kept since the last call.
+    /// Removes and returns the queued rehearsal results.
     pub fn take_rehearsed(&self) -> Vec<Rehearsed> {
         std::mem::take(&mut self.rehearsed.lock())
     }
 
-    /// This program itself failed when the new version of a change was tried: as long as this node runs, it is not ready for it.
+    /// Records an internal error that occurred while testing the new version of a change. This node reports that it is
+    /// not ready for the change until it restarts.
     pub fn found_unfit(&self, change: ChangeId, why: &str) {
         let reason = format!(
             "{}; that is a fault of this program and not of the version, which is tried again once the node is started anew",
@@ -117,60 +122,60 @@ impl Published {
         self.unfit.lock().entry(change).or_insert(reason);
     }
 
-    /// Why this node is not ready for a change that it could compile, if so.
+    /// Returns the reason why this node is not ready for a change whose code it compiled successfully, if there is one.
     pub fn unfit(&self, change: ChangeId) -> Option<String> {
         self.unfit.lock().get(&change).cloned()
     }
 
-    /// All of them, as of one index.
+    /// Returns a consistent copy of the state as of one index.
     pub fn facts(&self) -> Facts {
         self.facts.read().clone()
     }
 
-    /// Keeps as which members more than one process runs, and gives those as which it did before.
+    /// Replaces the set of duplicate nodes, and returns the previous set.
     pub fn set_twins(&self, twins: Twins) -> Twins {
         std::mem::replace(&mut self.twins.lock(), twins)
     }
 
-    /// Members as which more than one process runs.
+    /// Returns the members whose id is used by several processes.
     pub fn twins(&self) -> Twins {
         self.twins.lock().clone()
     }
 
-    /// Records why no cluster serves while this cluster is in the state of `catalog`.
+    /// Records why no cluster is serving while this cluster is in the state of `catalog`.
     pub fn set_service_fault(&self, catalog: &Catalog, fault: Option<String>) {
         *self.service_fault.lock() = fault.map(|reason| (catalog.cluster.service.clone(), reason));
     }
 
-    /// Returns why no cluster serves, unless the state in `catalog` has changed since that was established.
+    /// Returns why no cluster is serving, unless the state in `catalog` has changed since that was established.
     pub fn service_fault(&self, catalog: &Catalog) -> Option<String> {
         let fault = self.service_fault.lock();
         let (service, reason) = fault.as_ref()?;
         (*service == catalog.cluster.service).then(|| reason.clone())
     }
 
-    /// Log time.
+    /// Returns the log time of the last applied entry.
     pub fn time(&self) -> TimeMs {
         self.facts.read().time
     }
 
-    /// The catalog.
+    /// Returns the current catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.facts.read().catalog.clone()
     }
 
-    /// Named consumers.
+    /// Returns the named consumers.
     pub fn consumers(&self) -> Arc<Consumers> {
         self.facts.read().consumers.clone()
     }
 
-    /// Groups and compacted partitions, and the index as of which they are.
+    /// Returns the applied index, and the Kafka groups and compacted partitions as of that index.
     pub fn kafka(&self) -> (Index, machine::kafka::State) {
         let facts = self.facts.read();
         (facts.applied, facts.kafka.clone())
     }
 
-    /// Ends all waits.
+    /// Wakes all waiting tasks because the node is stopping.
     pub fn close(&self) {
         self.applied.close();
         self.prepared.close();

@@ -1,34 +1,35 @@
-//! An entry at which this program itself fails: it must not fell the node again and again.
+//! Prevents a crash loop on an entry that triggers an internal error in the server.
 //!
-//! Each time, the entry is noted in the data directory before the node stops. Once it has stopped the node twice, the node
-//! parks in front of it instead: it keeps its log and votes, and says why it applies nothing more.
+//! Each failure is recorded in the data directory before the node stops. After an entry has stopped the node twice, the
+//! node parks at that entry instead. A parked node still replicates the log and votes, and reports why it is not
+//! applying entries.
 
 use machine::{Index, Stop};
 use store::format::fault::{self, FAULT_FILE, Fault};
 
 use crate::condition::Condition;
 
-/// So often may an entry stop the node.
+/// Number of times that an entry may stop the node before it is quarantined.
 const STOPS_MAX: u64 = 2;
-/// Of what a fault says of itself, so many bytes are kept.
+/// Maximum stored length of a failure message, in bytes.
 const REASON_BYTES_MAX: usize = 1024;
-/// Another binary may do better, and tries.
+/// The version of this binary. A different version retries a quarantined entry, because it may contain a fix.
 const BINARY: &str = env!("CARGO_PKG_VERSION");
 
-/// Noted for an entry that is decided to be skipped: no binary may try it.
+/// The stop count that marks an entry as skipped by a committed decision. No binary may apply such an entry.
 const SKIPPED: u64 = u64::MAX;
 
-/// What is known of the entry at which this node last failed.
+/// The record of the entry at which this node last failed.
 pub struct Quarantine {
     condition: Condition,
     fault: Option<Fault>,
 }
 
 impl Quarantine {
-    /// As it was noted in the data directory of a node that has applied as much as that.
+    /// Loads the record from the data directory, and discards it if its entry is at or before `applied`.
     ///
     /// # Errors
-    /// The note cannot be read.
+    /// Fails if the record cannot be read.
     pub fn read(condition: &Condition, applied: Index) -> Result<Quarantine, store::format::Error> {
         let mut quarantine = Quarantine {
             condition: condition.clone(),
@@ -40,20 +41,20 @@ impl Quarantine {
         Ok(quarantine)
     }
 
-    /// The node's condition.
+    /// Returns the node's lifecycle handle.
     pub fn condition(&self) -> &Condition {
         &self.condition
     }
 
-    /// Whether the program may not try this entry again.
+    /// Returns whether the entry at `index` must not be attempted again.
     pub fn stands_at(&self, index: Index) -> bool {
         self.fault.as_ref().is_some_and(|fault| is_final(fault, index))
     }
 
-    /// Does the work on an entry, unless that has stopped this node too often.
+    /// Runs `work` for an entry, unless the entry is quarantined.
     ///
     /// # Errors
-    /// Those of the work; [`Stop::Fault`] when it panics, [`Stop::Park`] when it is not to be done.
+    /// Returns any error from `work`, [`Stop::Fault`] if it panics, or [`Stop::Park`] if the entry is quarantined.
     pub fn guard<T>(&self, index: Index, work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
         if let Some(fault) = self.fault.as_ref().filter(|fault| is_final(fault, index)) {
             return Err(Stop::Park(parked(fault, index)));
@@ -61,23 +62,24 @@ impl Quarantine {
         Stop::caught(work)
     }
 
-    /// Passes an entry by, and notes it first.
+    /// Records that an entry is skipped, and then runs `work` to skip it.
     ///
     /// # Errors
-    /// Those of the work; [`Stop::Fault`] when it panics; [`Stop::Halt`] when it cannot be noted.
+    /// Returns any error from `work`, [`Stop::Fault`] if it panics, or [`Stop::Halt`] if the record cannot be written.
     pub fn skip<T>(&mut self, index: Index, by: Index, work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
         self.note_skip(index, by)
             .map_err(|error| Stop::Halt(error.to_string()))?;
         Stop::caught(work)
     }
 
-    /// Notes that entry `by` decides to skip an entry: the decision stands behind it, and need not be known yet when the entry
-    /// is met again after a restart from an older checkpoint.
+    /// Records that entry `by` skips the entry at `index`. The decision comes later in the log, so after a restart from
+    /// an older checkpoint the node may reach the skipped entry before it knows of the decision.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on an I/O error.
     pub fn note_skip(&mut self, index: Index, by: Index) -> Result<(), store::format::Error> {
-        // What is known of a later entry is counted on: that one could never be skipped otherwise.
+        // Do not overwrite the record of a later entry. Its stop count must keep growing, or that entry could never be
+        // skipped.
         if self.fault.as_ref().is_some_and(|noted| noted.index > index) {
             return Ok(());
         }
@@ -94,7 +96,7 @@ impl Quarantine {
         Ok(())
     }
 
-    /// Notes, before the node stops, at which entry it failed.
+    /// Records a failure at `index` before the node stops.
     pub fn note(&mut self, index: Index, reason: &str) {
         let before = self.fault.take().filter(|fault| is_same(fault, index));
         let fault = Fault {
@@ -109,7 +111,7 @@ impl Quarantine {
         self.fault = Some(fault);
     }
 
-    /// The entry has been applied.
+    /// Clears the failure record once its entry has been applied.
     pub fn passed(&mut self, index: Index) {
         let over = |fault: &Fault| fault.index <= index && fault.stops != SKIPPED;
         if self.fault.as_ref().is_some_and(over) {
@@ -126,7 +128,7 @@ impl Quarantine {
     }
 }
 
-/// As much of what a fault says of itself as is kept.
+/// Truncates a failure message to `REASON_BYTES_MAX` bytes.
 pub fn kept(reason: &str) -> String {
     reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }

@@ -1,4 +1,4 @@
-//! Reads: confirmed as fresh where asked for, then answered by threads of their own.
+//! The read path. A linearizable read first obtains a read index. All reads then run on dedicated reader threads.
 
 mod changes;
 
@@ -49,17 +49,17 @@ enum Job {
     Carried(Bytes, Answer<Carried>),
 }
 
-/// Which events.
+/// The parameters of a read from a stream.
 #[derive(Clone)]
 struct Wanted {
     stream: String,
     from: Offset,
     bytes_max: usize,
-    /// The version that those of a later one are brought down into.
+    /// The version to which events of later versions are downcast.
     version: Option<u16>,
 }
 
-/// Threads that answer reads.
+/// The pool of threads that serve reads.
 #[derive(Clone)]
 pub struct Readers {
     queues: Arc<Vec<mpsc::Sender<Job>>>,
@@ -70,7 +70,7 @@ pub struct Readers {
 }
 
 impl Readers {
-    /// Starts them.
+    /// Starts the reader threads.
     pub fn start(
         environment: &Environment,
         held: &Arc<RwLock<Held>>,
@@ -103,10 +103,11 @@ impl Readers {
         }
     }
 
-    /// Answers a read from what is applied now.
+    /// Serves a read from the currently applied state.
     ///
-    /// Log time advances only with entries, so rows are also hidden once the voters' clocks have passed their expiry. A linearizable
-    /// read of such a row waits for the log to decide, because a command that renews the row may be in flight.
+    /// Log time advances only with entries, so rows are also hidden once the voters' clocks have passed their expiry. A
+    /// linearizable read of such a row waits for the log to decide, because a command that renews the row may be in
+    /// flight.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -138,7 +139,7 @@ impl Readers {
         }
     }
 
-    /// Events of a stream; those of a later version than `version`, where one is given, are brought down into it.
+    /// Reads events from a stream. If `version` is given, events of later versions are downcast to it.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -161,7 +162,7 @@ impl Readers {
         }
     }
 
-    /// Events of a stream as they lie in its files.
+    /// Reads events from a stream as encoded record batches.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -174,7 +175,7 @@ impl Readers {
         self.ask(|answer| Job::Batches(stream, range, bytes_max, answer)).await
     }
 
-    /// Records of a stream as Kafka's clients get them.
+    /// Reads records from a stream for a Kafka fetch request.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -182,7 +183,7 @@ impl Readers {
         self.ask(|answer| Job::Fetch(stream, from, bytes_max, answer)).await
     }
 
-    /// Changes of a table whose feed is on.
+    /// Reads changes from a table's feed, which must be enabled.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -190,7 +191,8 @@ impl Readers {
         self.ask_with_code(|answer| Job::Changes(wanted.clone(), answer)).await
     }
 
-    /// What clients have beside rows and events.
+    /// Reads a page of the client state, such as sessions and consumers, that a takeover copies in addition to rows and
+    /// events.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -198,8 +200,8 @@ impl Readers {
         self.ask(|answer| Job::Carried(behind, answer)).await
     }
 
-    /// For a read that may run an application's code. A node that has just started, or taken a snapshot, still compiles that: the
-    /// read waits for it, as a command does.
+    /// Runs a read that may call application code. After a restart or a snapshot installation, that code may still be
+    /// compiling. The read then waits for it and retries once.
     async fn ask_with_code<T>(&self, job: impl Fn(Answer<T>) -> Job) -> Result<T, ReadError> {
         match self.ask(&job).await {
             Err(ReadError::Unavailable(_)) => {}
@@ -229,7 +231,7 @@ struct Reader {
 impl Reader {
     async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(job) = jobs.recv().await {
-            // Whoever asked may have gone.
+            // The requester may have stopped waiting, so send errors are ignored.
             match job {
                 Job::Read(read, now, answer) => drop(answer.send(self.alone(|reader| reader.read(&read, now)))),
                 Job::Events(_, answer) if answer.is_closed() => {}
@@ -246,7 +248,7 @@ impl Reader {
         }
     }
 
-    /// A read on which this program itself fails ends alone: others wait for this thread.
+    /// Runs a read and converts a panic into an error, so that the thread can continue with other reads.
     fn alone<T>(&mut self, read: impl FnOnce(&mut Reader) -> Result<T, ReadError>) -> Result<T, ReadError> {
         Stop::caught(|| Ok(read(self))).unwrap_or_else(|stop| {
             self.applications.end_entry();
@@ -305,7 +307,8 @@ impl Reader {
         }
     }
 
-    /// Events of later versions brought into that one: as many of the page as can be, and an error where the first cannot.
+    /// Downcasts the page's events to `version`. The page is cut off at the first event that cannot be converted, and
+    /// an error is returned only if that is its first event.
     fn brought_down(
         &mut self,
         stream: &str,
@@ -320,7 +323,8 @@ impl Reader {
         let spent_before = self.applications.fuel_spent_in_all();
         let (mut bytes, mut end) = (0, Ok(page.events.len()));
         for (place, event) in page.events.iter_mut().enumerate() {
-            // Others wait for this thread, and a program may make much of little.
+            // Limit the fuel and the output size, because other reads wait for this thread and a program can expand a
+            // small input greatly.
             let spent = self.applications.fuel_spent_in_all().saturating_sub(spent_before);
             if bytes >= bytes_max || spent >= DOWNCAST_PAGE_FUEL {
                 end = Ok(place);
@@ -342,7 +346,7 @@ impl Reader {
         Ok(page)
     }
 
-    /// The value of an event in an earlier version.
+    /// Returns the value of an event, downcast to `version`.
     fn bring(&mut self, catalog: &Catalog, stream: &str, event: &Event, version: u16) -> Result<Bytes, ReadError> {
         let unserved = |why: String| ReadError::EventVersionUnserved {
             stream: stream.to_owned(),
@@ -360,13 +364,13 @@ impl Reader {
         let value = &event.value;
         let mut brought = way.bring(value, &mut self.applications);
         if let Err(Miscast::Failed(_)) = brought {
-            // What was run before it on the same instance may have left too little for it.
+            // Retry on a fresh instance, because earlier calls may have used up this instance's resources.
             self.applications.end_entry();
             brought = way.bring(value, &mut self.applications);
         }
         brought.map_err(|error| match error {
             Miscast::Failed(why) => unserved(why.to_string()),
-            // For reasons of this node alone, and for now.
+            // This failure is local to this node and temporary.
             Miscast::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
         })
     }
@@ -398,7 +402,8 @@ impl Reader {
         ))
     }
 
-    /// What was read of a stream; none where it is named in a manifest and never was written to.
+    /// Maps the result of a stream read to a [`ReadError`]. Returns `None` for a stream that a manifest declares but
+    /// that has no events yet.
     fn of_stream<T>(
         &self,
         stream: &str,
@@ -420,7 +425,8 @@ impl Reader {
     }
 }
 
-/// What producers have packed cannot be read as events, and would be taken for damage.
+/// Rejects partitions of plain topics. Producers' batches cannot be decoded as events, and the error would be mistaken
+/// for corruption.
 fn require_events(stream: &str) -> Result<(), ReadError> {
     match kafka::is_partition(stream) {
         true => Err(ReadError::Partition(stream.to_owned())),
@@ -428,14 +434,14 @@ fn require_events(stream: &str) -> Result<(), ReadError> {
     }
 }
 
-/// Asks the leader for the index that reads must wait for, once for all reads that wait at the time.
+/// Obtains read indexes from the leader, with one request for all reads that are waiting.
 #[derive(Clone)]
 pub struct Freshness {
     questions: mpsc::UnboundedSender<oneshot::Sender<Result<Index, ReadError>>>,
 }
 
 impl Freshness {
-    /// Starts asking with `ask`, one round after the other.
+    /// Starts the task that calls `ask`, with one call in flight at a time.
     pub fn start<F>(environment: &Environment, ask: impl Fn() -> F + Send + Sync + 'static) -> Freshness
     where
         F: Future<Output = Result<Index, ReadError>> + Send,
@@ -443,7 +449,7 @@ impl Freshness {
         let (questions, mut waiting) = mpsc::unbounded_channel::<oneshot::Sender<_>>();
         environment.spawn("read index", async move {
             while let Some(first) = waiting.recv().await {
-                // Whoever comes after the round has begun must wait for the next one.
+                // A read that arrives after the request has started must wait for the next request.
                 let mut round = vec![first];
                 while let Ok(next) = waiting.try_recv() {
                     round.push(next);
@@ -457,7 +463,7 @@ impl Freshness {
         Freshness { questions }
     }
 
-    /// The index that a read which begins now must wait for.
+    /// Returns the index that a linearizable read starting now must wait for.
     ///
     /// # Errors
     /// [`ReadError::Unconfirmed`].

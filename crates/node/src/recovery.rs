@@ -1,5 +1,5 @@
-//! What is done to survivors that do not run when a majority of the voters is gone for good: what each holds is told, and one of them
-//! is made the only voter, from which the cluster goes on.
+//! Offline recovery after the permanent loss of a quorum. It inspects the stopped survivors, and makes one of them the
+//! only voter so that the cluster can continue from its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,49 +19,49 @@ use crate::limits::RECOVERY_READ_BYTES;
 use crate::raft::{self, Members};
 use crate::repair::wait_for;
 
-/// What one survivor holds.
+/// A summary of one surviving node's data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Survivor {
-    /// Its cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// The cluster's epoch, as far as it has applied.
+    /// The cluster's epoch, as known to this node.
     pub epoch: u64,
-    /// The last entry in its log.
+    /// Index and term of the last entry in the log.
     pub last: (Index, Term),
-    /// The last entry that it knows to be committed.
+    /// Index of the last entry that the node knows to be committed.
     pub committed: Index,
-    /// The last entry that it has applied.
+    /// Index of the last applied entry.
     pub applied: Index,
-    /// The digest as of then.
+    /// The digest at the applied index.
     pub digest: StateDigest,
-    /// A majority of each of these must agree.
+    /// The voter sets, each of which must provide a majority. A joint configuration has two.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// The members that it knows, with their names.
+    /// The names of the members that the node knows.
     pub names: BTreeMap<NodeId, String>,
 }
 
 /// A recovery that was written to the survivor's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recovery {
-    /// The entry that records it.
+    /// Index of the entry that records the recovery.
     pub index: Index,
     /// The highest level that the survivor has applied.
     pub level: Level,
 }
 
-/// A data directory that is open, and whose node does not run.
+/// The opened and locked data directory of a stopped node.
 struct Site {
     log: Log,
     machine: Machine,
-    /// As of what is applied.
+    /// The membership as of the applied index.
     members: Option<Members>,
     identity: StoredIdentity,
     _lock: Box<dyn FileLock>,
 }
 
-/// Terms that nobody leads in, before the survivor does.
+/// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
 const TERMS_PASSED_BY: u64 = 1000;
 
 type OpenBackend<'b> = &'b dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>;
@@ -114,7 +114,8 @@ impl Site {
         last.ok_or_else(|| "its log is empty".to_owned())
     }
 
-    /// The members as of the last entry, and what the catalog says of them: that counts for the Raft group, applied or not.
+    /// Returns the membership as of the last entry, and the catalog updated with the member entries up to there. Raft
+    /// uses the latest membership whether or not it is applied.
     fn members(&self) -> Result<(Members, Catalog), String> {
         let mut members = self.members.clone();
         let mut catalog = self.catalog().clone();
@@ -124,7 +125,7 @@ impl Site {
             let records = self.log.read(next, last.next(), RECOVERY_READ_BYTES);
             for record in records.map_err(|error| error.to_string())? {
                 next = record.index.next();
-                // An entry that this binary does not know says nothing of members that it could take in.
+                // Skip entries that this binary cannot decode, because it could not use any member information in them.
                 if let Some(entry) = raft::entry_of(&record).and_then(|entry| Entry::from_bytes(entry).ok()) {
                     catalog.hear(record.index, entry.body.apart().1);
                 }
@@ -136,10 +137,10 @@ impl Site {
     }
 }
 
-/// Tells what the node in `data` holds, which does not run.
+/// Returns a summary of the stopped node in `data`.
 ///
 /// # Errors
-/// A text: it runs, it is no survivor, or its files cannot be read.
+/// Fails if the node is running, if it cannot be used for recovery, or if its files cannot be read.
 pub async fn collect(
     environment: &Environment,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
@@ -172,11 +173,13 @@ fn tell(site: &Site) -> Result<Survivor, String> {
     })
 }
 
-/// Makes the node in `data`, which does not run, the only voter of its cluster. Members that are not `dead` follow it, and vote again
-/// once they have caught up. `last` is the entry at which its log ended when this was planned for that `cluster`.
+/// Makes the stopped node in `data` the only voter of its cluster. Members that are not listed as `dead` become
+/// learners, and vote again once they have caught up. `cluster` and `last` are the cluster id and the last log entry
+/// for which the recovery was planned.
 ///
 /// # Errors
-/// A text: it runs, it is another node, its log has changed since, or the disk failed.
+/// Fails if the node is running or is not the planned survivor, if its log has changed since the plan, or on an I/O
+/// error.
 pub async fn recover(
     environment: &Environment,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
@@ -196,7 +199,8 @@ pub async fn recover(
     recovered
 }
 
-/// Whether the log ends with a recovery: the cluster goes on from what this node holds, whatever others knew it to have held.
+/// Returns whether the log ends with a recovery. If so, this node's data is authoritative, even if other members know
+/// that it once had more entries.
 pub fn is_fresh(log: &Log) -> bool {
     let Some((last, _)) = log.last() else { return false };
     let records = log.read(last, last.next(), RECOVERY_READ_BYTES).unwrap_or_default();
@@ -249,7 +253,7 @@ async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Reco
         ));
     }
     let vote = site.log.read_vote();
-    // Past every term in which somebody who is gone may have led.
+    // Choose a term above any in which a lost member may have been the leader.
     let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + TERMS_PASSED_BY);
     let mut followers = site.members()?.0.nodes;
     followers.retain(|node, _| !how.dead.contains(node));
@@ -265,7 +269,7 @@ async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Reco
     if site.log.last() != Some(last) {
         wait_for(|done| site.log.truncate_after(Some(last.0), done)).await?;
     }
-    // First: a term in which entries were written is never to be voted in again.
+    // Save the vote first, so that the node never votes again in a term in which it has written entries.
     let vote = Vote {
         term,
         node: Some(site.identity.node),

@@ -1,4 +1,4 @@
-//! Gives the requests of an entry their replies. A reply can only be made from an applied entry.
+//! Delivers the replies to the requests in an entry. A reply can be produced only from an applied entry.
 
 use environment::Moment;
 use environment::channel::oneshot;
@@ -8,8 +8,8 @@ use crate::driver::submit_error;
 use crate::measures::{Measures, Stage};
 use crate::raft::{Applied, Group, Proposal};
 
-/// Waits for the entry, which was packed at `packed`, and answers everybody in it, in order: each waits for so many
-/// replies.
+/// Waits for the entry to be applied, and sends each submission its replies in order. `waiting` yields the number of
+/// requests and the reply channel of each submission. `packed` is the time at which the entry was batched.
 pub async fn deliver(
     proposal: Proposal,
     waiting: impl Iterator<Item = (usize, oneshot::Sender<Result<Vec<Reply>, SubmitError>>)> + Send,
@@ -22,12 +22,12 @@ pub async fn deliver(
             measures.entries.note(index, Stage::Packed, packed);
             let mut replies = replies.into_iter();
             for (count, client) in waiting {
-                // A client that has gone asks again under its session, or does not care.
+                // A client that has disconnected either retries within its session or no longer needs the reply.
                 client.send(of_next(&mut replies, count)).ok();
             }
             return;
         }
-        // Behind a fence: nothing of it was done, nor will be.
+        // The entry was ordered after a fence, so none of its requests was or will be applied.
         Ok((_, Applied::Output(Output::Void))) => SubmitError::NotLeader { leader: None },
         Ok((_, Applied::Output(Output::Decision(_)) | Applied::Nothing | Applied::Unknown(_))) => {
             SubmitError::OutcomeUnknown("the entry was answered as one of another kind".to_owned())
@@ -39,7 +39,8 @@ pub async fn deliver(
     }
 }
 
-/// Replies to so many requests. An entry that has fewer leaves the others unknown: somebody waits for each.
+/// Takes the next `count` replies. If there are too few, reports an unknown outcome, so that every waiting client gets
+/// a response.
 fn of_next(replies: &mut impl Iterator<Item = Reply>, count: usize) -> Result<Vec<Reply>, SubmitError> {
     let own: Vec<Reply> = replies.take(count).collect();
     match own.len() == count {

@@ -1,5 +1,5 @@
-//! A new cluster from a backup: the state of another cluster as of one index, under a cluster id of its own, so that nodes
-//! of the old one can never mix with it.
+//! Creates a new cluster from a backup. The new cluster has the old cluster's state at one index, but a new cluster id,
+//! so that nodes of the old cluster can never join it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,22 +28,22 @@ pub const RESTORE_STAGING: &str = "restoring";
 const NO_CATALOG: &str =
     "the backup has no readable catalog: it is of a cluster that had not begun, or of a later release";
 
-/// What was restored.
+/// A summary of a completed restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// The new cluster.
+    /// Id of the new cluster.
     pub cluster: ClusterId,
-    /// The cluster that the backup is of.
+    /// Id of the cluster that the backup was taken from.
     pub from: ClusterId,
-    /// Its first node.
+    /// Id of the new cluster's first node.
     pub node: NodeId,
-    /// As of which entry.
+    /// Index of the last entry in the backup.
     pub index: Index,
-    /// The digest as of then: that of the old cluster at that index.
+    /// The digest at that index, which equals the old cluster's.
     pub digest: StateDigest,
-    /// How many rows.
+    /// Number of restored rows.
     pub rows: u64,
-    /// The level of both clusters as of that entry.
+    /// The level of both clusters at that index.
     pub level: Level,
 }
 
@@ -73,10 +73,10 @@ pub fn backup_catalog(environment: &Environment, from: &Path) -> Result<Catalog,
     found.ok_or_else(|| scanned.map_or_else(|Failure(text)| text, |_| NO_CATALOG.to_owned()))
 }
 
-/// Creates the data directory of a new cluster's first node from a backup. Blocks.
+/// Creates the data directory of a new cluster's first node from a backup. This call blocks.
 ///
 /// # Errors
-/// A text: the directory is not empty, the backup is damaged or not whole, or the disk failed.
+/// Fails if the directory is not empty, if the backup is corrupt or incomplete, or on an I/O error.
 pub async fn restore(
     environment: &Environment,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
@@ -109,7 +109,7 @@ pub async fn restore(
     let founder = RegisterNode {
         nonce: environment.chance.next_u64(),
         name: options.name.to_owned(),
-        // It says where it is when it starts.
+        // The node registers its addresses when it starts.
         peer_address: String::new(),
         http_address: String::new(),
         level_max: LEVEL_MAX,
@@ -126,7 +126,7 @@ pub async fn restore(
         nonce: founder.nonce,
         level,
     };
-    // Last: without an identity the directory is nobody's.
+    // Write the identity last, so that an interrupted restore is not a valid data directory.
     identity::write(disk, data, &identity).map_err(|error| error.to_string())?;
     Ok(Restored {
         cluster,
@@ -139,7 +139,8 @@ pub async fn restore(
     })
 }
 
-/// Writes the rows, with the catalog of the new cluster. Returns its node, its level, and the sums of the rows.
+/// Writes the rows, with the catalog of the new cluster. Returns the first node's id, the level, and the checksums of
+/// the rows.
 fn load(
     backend: &dyn Backend,
     reader: Reader,
@@ -196,7 +197,7 @@ impl From<BackendError> for Failure {
     }
 }
 
-/// The backup keeps what it has: segments are copied.
+/// Copies the stream segments, so that the backup stays intact.
 fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, data: &Path) -> Result<(), String> {
     let disk = &*environment.disk;
     let home = data.join("streams");
@@ -232,7 +233,7 @@ fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, dat
     disk.sync_dir(&home).map_err(text)
 }
 
-/// An empty log that goes on after the backup's last entry.
+/// Creates an empty log that continues after the backup's last entry.
 async fn begin_log(
     environment: &Environment,
     header: &Header,

@@ -1,5 +1,5 @@
-//! What is kept so that replay can cross a change: the last state from before its switch, and the log from there on, as
-//! long as both together take no more than was allowed.
+//! Retains the data that replay needs to cross a change: the last state before its switch, and the log from there on,
+//! within a size limit.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use crate::snapshots::Keeper;
 
-/// What this node keeps for replay. Clones share it.
+/// The snapshot and log that this node retains for replay. Clones share the same state.
 #[derive(Clone)]
 pub struct Retained(Arc<Shared>);
 
@@ -21,24 +21,25 @@ struct Shared {
     purges: Mutex<Purges>,
 }
 
-/// What stands between the Raft crate, which believes to have purged what it asked for, and the log.
+/// The difference between the purge that Raft requested, and believes to be complete, and the part of the log that is
+/// actually purged.
 #[derive(Debug, Default)]
 struct Purges {
-    /// As of which entry the state is behind which the log is held.
+    /// Index of the state after which the log is retained.
     held: Option<Index>,
-    /// Up to where the Raft crate has purged.
+    /// Index up to which Raft has requested a purge.
     asked: Index,
 }
 
 impl Purges {
-    /// Up to where the log may really be purged.
+    /// Returns the index up to which the log may actually be purged.
     fn allowed(&self) -> Index {
         self.held.map_or(self.asked, |held| held.min(self.asked))
     }
 }
 
 impl Retained {
-    /// At most so many bytes of a node's snapshots and log; zero: nothing is kept for replay.
+    /// Creates the retention with a limit of `bytes_max` for the snapshot and the log. Zero disables it.
     pub fn new(log: Log, keeper: Keeper, bytes_max: u64) -> Retained {
         Retained(Arc::new(Shared {
             log,
@@ -48,25 +49,25 @@ impl Retained {
         }))
     }
 
-    /// This node's snapshots.
+    /// Returns this node's snapshot store.
     pub fn keeper(&self) -> &Keeper {
         &self.0.keeper
     }
 
-    /// Whether anything may be kept at all.
+    /// Returns whether retention for replay is enabled.
     pub fn is_on(&self) -> bool {
         self.0.bytes_max > 0
     }
 
-    /// Whether anything is.
+    /// Returns whether any data is currently retained for replay.
     pub fn holds(&self) -> bool {
         self.0.purges.lock().held.is_some()
     }
 
-    /// Decides anew what is kept, now that these are the changes, and lets go of the rest. Blocks.
+    /// Recomputes what to retain for the changes in `catalog`, and releases the rest. This call blocks.
     ///
     /// # Errors
-    /// A text: the disk failed.
+    /// Fails on an I/O error.
     pub fn look(&self, catalog: &Catalog) -> Result<(), String> {
         let shared = &*self.0;
         let purged = shared.log.purged().map(|(purged, _)| purged).unwrap_or_default();
@@ -81,15 +82,16 @@ impl Retained {
         self.hold(choose(&crossings(catalog), &starts, log_bytes, shared.bytes_max))
     }
 
-    /// Lets go of everything that is kept for replay: the disk has no room for it. Blocks.
+    /// Releases everything that is retained for replay, to free disk space. This call blocks.
     ///
     /// # Errors
-    /// A text: the disk failed.
+    /// Fails on an I/O error.
     pub fn let_go(&self) -> Result<(), String> {
         let before = self.0.purges.lock().held;
         self.hold(None)?;
         match before {
-            // Whoever copies it begins again: the room is needed.
+            // Delete the snapshot even if it is being downloaded, because the space is needed. The download must start
+            // over.
             Some(before) => self.0.keeper.drop_old(before).map_err(|error| error.to_string()),
             None => Ok(()),
         }
@@ -107,7 +109,8 @@ impl Retained {
         kept.map_err(|error| error.to_string())
     }
 
-    /// What was held back and is no longer. Nobody waits for it: the Raft crate has long believed that it is gone.
+    /// Purges entries that were retained and no longer are. It does not wait for completion, because Raft already
+    /// considers them purged.
     fn purge_allowed(&self) {
         let through = self.0.purges.lock().allowed();
         let log = &self.0.log;
@@ -122,7 +125,7 @@ impl Retained {
         }
     }
 
-    /// The Raft crate lets go of everything up to `through`.
+    /// Handles Raft's request to purge the log up to `through`.
     pub fn purge(&self, through: Index, term: Term, done: Flushed) {
         let log = &self.0.log;
         let allowed = {
@@ -136,14 +139,14 @@ impl Retained {
         }
         match log.term_at(allowed).filter(|_| allowed > Index(0)) {
             Some(term) => log.purge_through(allowed, term, done),
-            // All of it is held.
+            // The whole range is retained.
             None => done(Ok(())),
         }
     }
 }
 
-/// The switches that replay is to be able to cross, oldest first: those that can still be taken back, and the last one that
-/// no longer can. An installation is none: nothing was there before it.
+/// Returns the switches that replay should be able to cross, oldest first: all that can still be reverted, and the
+/// latest one that cannot. An installation does not count, because no version preceded it.
 fn crossings(catalog: &Catalog) -> Vec<Index> {
     let upgrades = catalog.upgrades().filter(|(_, _, upgrade)| upgrade.from.is_some());
     let switched = upgrades.filter_map(|(_, change, _)| Some((change.switch_index?, change.stage)));
@@ -154,7 +157,8 @@ fn crossings(catalog: &Catalog) -> Vec<Index> {
     crossings
 }
 
-/// The last state from before the oldest switch that can be afforded, of those with their bytes in `starts`, oldest first.
+/// Returns the last state before the oldest switch whose data fits in `bytes_max`. `starts` lists the available states
+/// with their sizes, oldest first.
 fn choose(
     crossings: &[Index],
     starts: &[(Index, u64)],
@@ -290,7 +294,7 @@ mod tests {
         assert_eq!(purged(), Some((40, 5)));
         purge(50).await.expect("nothing is held");
         assert_eq!(purged(), Some((50, 6)));
-        // What lies ahead of the log takes its place, whatever is held.
+        // A purge beyond the end of the log replaces the whole log, regardless of retention.
         retained.hold(Some(Index(60))).expect("the disk is well");
         wait_for(|done| retained.purge(Index(200), Term(30), done))
             .await

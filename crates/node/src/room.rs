@@ -1,6 +1,6 @@
-//! Room on the disk. A node that writes until there is none fails in the middle of something; so it stops taking writes
-//! while there is still enough for what it has promised, and takes them again once there is more. What makes room or ends a
-//! change goes on for longer: a change that a full disk has stopped could not be taken back otherwise.
+//! Free disk space. A node that fills its disk fails in the middle of an operation. It therefore rejects writes while
+//! it still has enough space for the work that it has accepted, and resumes when space is freed. Entries that free
+//! space or end a change are accepted for longer, so that a change that a full disk has blocked can still be reverted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,17 +11,17 @@ use tracing::{info, warn};
 
 use crate::limits::{DISK_START_BYTES_MIN, RELIEF_BYTES_MAX};
 
-/// What an entry is for, which counts where there is little room.
+/// The purpose of an entry, which determines whether it is accepted when disk space is low.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// To make room, to bring a change to its end, or to say what a node has found: it may use the reserve.
+    /// The entry frees space, ends a change, or reports a node's findings. It may use the reserve.
     Relief,
-    /// All else.
+    /// Any other entry.
     Work,
 }
 
 impl Purpose {
-    /// That of an entry of so many bytes. A large one takes room, whatever it is for.
+    /// Classifies an entry of `bytes` bytes. A large entry may never use the reserve.
     pub fn of(body: &Body, bytes: usize) -> Purpose {
         if bytes > RELIEF_BYTES_MAX {
             return Purpose::Work;
@@ -32,17 +32,17 @@ impl Purpose {
         }
     }
 
-    /// That of an entry as it stands in the log.
+    /// Classifies an encoded entry.
     pub fn in_log(payload: &[u8]) -> Purpose {
         match Entry::from_bytes(payload) {
             Ok(entry) => Purpose::of(&entry.body, payload.len()),
-            // What this binary does not know, it cannot tell to make room.
+            // An entry that this binary cannot decode cannot be assumed to free space.
             Err(_) => Purpose::Work,
         }
     }
 }
 
-/// Room on the disk of one node. Clones share it.
+/// A node's free disk space and its reserve. Clones share the same state.
 #[derive(Clone)]
 pub struct Room(Arc<Shared>);
 
@@ -52,7 +52,8 @@ struct Shared {
 }
 
 impl Room {
-    /// With a reserve of so many bytes; as long as nobody has looked, there is room.
+    /// Creates a tracker with a reserve of `reserve` bytes. Space is assumed to be available until the first
+    /// measurement.
     pub fn new(reserve: u64) -> Room {
         Room(Arc::new(Shared {
             reserve,
@@ -60,7 +61,7 @@ impl Room {
         }))
     }
 
-    /// Takes note of how much is free.
+    /// Records the free space, and logs when it crosses the reserve.
     pub fn look(&self, free: u64) {
         let before = self.0.free.swap(free, Ordering::Relaxed);
         let reserve = self.0.reserve;
@@ -75,12 +76,12 @@ impl Room {
         }
     }
 
-    /// Whether less is free than the reserve.
+    /// Returns whether the free space is below the reserve.
     pub fn is_short(&self) -> bool {
         self.free() < self.0.reserve
     }
 
-    /// Why a leader would take no writes, if so.
+    /// Returns the reason why this node would reject writes as the leader, if there is one.
     pub fn shortage(&self) -> Option<String> {
         let (free, reserve) = (self.free(), self.0.reserve);
         (free < reserve).then(|| {
@@ -88,10 +89,10 @@ impl Room {
         })
     }
 
-    /// Whether a new entry may be taken.
+    /// Checks whether the leader may accept a new entry.
     ///
     /// # Errors
-    /// A text that says what, why, and what to do.
+    /// Returns a message for the client, with advice.
     pub fn check(&self, purpose: Purpose) -> Result<(), String> {
         let (free, reserve) = (self.free(), self.0.reserve);
         match purpose {
@@ -108,8 +109,9 @@ impl Room {
         }
     }
 
-    /// Whether entries may be taken that the leader has taken already: down to half of what a leader needs, so that a follower
-    /// with as much room as its leader does not give up first. `purpose` is asked for only where it counts.
+    /// Returns whether a follower may store entries that the leader has accepted. Its thresholds are half of the
+    /// leader's, so that a follower with the same free space does not fail first. `purpose` is called only if it
+    /// affects the result.
     pub fn holds(&self, purpose: impl FnOnce() -> Purpose) -> bool {
         let free = self.free();
         free >= self.0.reserve / 2 || free >= self.least() / 2 && purpose() == Purpose::Relief
@@ -119,7 +121,8 @@ impl Room {
         self.0.free.load(Ordering::Relaxed)
     }
 
-    /// What the reserve is not for: with less, the node could not write its next checkpoint.
+    /// Returns the part of the reserve that no entry may use. With less space, the node could not write its next
+    /// checkpoint.
     fn least(&self) -> u64 {
         DISK_START_BYTES_MIN.min(self.0.reserve / 4)
     }

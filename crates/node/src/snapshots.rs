@@ -1,4 +1,4 @@
-//! This node's snapshots: made from checkpoints, kept for those who lag behind, and read in pieces by whoever asks.
+//! This node's snapshots. They are created from checkpoints, retained for lagging nodes, and read in chunks.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,16 +18,16 @@ use tracing::{info, warn};
 use crate::checkpoint::{self, Plan};
 use crate::limits::{SNAPSHOT_PIECE_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_KEPT};
 
-/// Why something could not be made or checked.
+/// An error from creating a snapshot or verifying the data on disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
-    /// What lies on this node's disk is not what it should be.
+    /// The state or the streams on this node's disk are corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The log is.
+    /// The log is corrupt.
     #[error("{0}")]
     LogDamaged(String),
-    /// It could not be read or written now.
+    /// The operation failed for another, possibly temporary, reason.
     #[error("{0}")]
     Failed(String),
 }
@@ -54,7 +54,7 @@ impl From<Error> for Trouble {
     fn from(error: Error) -> Trouble {
         match &error {
             Error::Rows { .. } | Error::State(state::Error::Damaged { .. }) => Trouble::Damaged(error.to_string()),
-            // A snapshot that is damaged is replaced: the state is not.
+            // A corrupt snapshot can be recreated, and does not imply that the state is corrupt.
             Error::Format(_) | Error::Damaged { .. } | Error::State(_) | Error::Disk { .. } => {
                 Trouble::Failed(error.to_string())
             }
@@ -79,19 +79,19 @@ impl From<streams::Error> for Trouble {
     }
 }
 
-/// A part of a snapshot, as it is asked for.
+/// A request for a chunk of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Piece {
-    /// The snapshot.
+    /// Index of the snapshot.
     pub index: Index,
-    /// The stream and the first offset of its segment; none: the snapshot's own file.
+    /// The stream name and base offset of a segment, or `None` for the snapshot file itself.
     pub segment: Option<(String, Offset)>,
-    /// The first byte.
+    /// Byte offset at which the chunk starts.
     pub from: u64,
 }
 machine::record!(Piece { index, segment, from });
 
-/// This node's snapshots. Clones share them.
+/// This node's snapshots. Clones share the same state.
 #[derive(Clone)]
 pub struct Keeper(Arc<Shared>);
 
@@ -102,20 +102,22 @@ struct Shared {
     snapshots: Snapshots,
     newest: Mutex<Option<Arc<Header>>>,
     digests: Mutex<KnownDigests>,
-    /// Which were read since the last one was made: whoever fetches one needs longer for it than the next takes to come.
+    /// Snapshots that were read since the last one was created. They are retained, because a download can take longer
+    /// than the snapshot interval.
     read: Mutex<BTreeSet<Index>>,
-    /// One that is kept however old it is.
+    /// A snapshot that is retained regardless of its age.
     held: Mutex<Option<Index>>,
-    /// Held while one is made or all are checked: two as of the same entry would be written to the same file.
+    /// Held while a snapshot is created or all are verified. Two snapshots at the same index would be written to the
+    /// same file.
     making: Mutex<()>,
     made_bytes: AtomicU64,
 }
 
 impl Keeper {
-    /// Over the snapshots in `data/snapshots`. Blocks.
+    /// Opens the snapshots in `data/snapshots`. This call blocks.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on an I/O error.
     pub fn open(disk: Arc<dyn Disk>, data: &std::path::Path, cluster: ClusterId) -> Result<Keeper, Error> {
         let snapshots = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
         let (newest, wrong) = snapshots.newest()?;
@@ -139,20 +141,20 @@ impl Keeper {
         })))
     }
 
-    /// The newest one.
+    /// Returns the header of the newest snapshot.
     pub fn newest(&self) -> Option<Arc<Header>> {
         self.0.newest.lock().clone()
     }
 
-    /// Their directory.
+    /// Returns the snapshot directory.
     pub fn directory(&self) -> &Snapshots {
         &self.0.snapshots
     }
 
-    /// All whose headers can be read, oldest first, with the bytes of their files. Blocks.
+    /// Returns the header and file size of every readable snapshot, oldest first. This call blocks.
     ///
     /// # Errors
-    /// A text: the disk failed.
+    /// Fails on an I/O error.
     pub fn all(&self) -> Result<Vec<(Header, u64)>, String> {
         let shared = &*self.0;
         let mut all = Vec::new();
@@ -162,11 +164,11 @@ impl Keeper {
             let bytes = shared.disk.open(&path).and_then(|file| file.len());
             match (opened, bytes) {
                 (Ok(reader), Ok(bytes)) => all.push((reader.header().clone(), bytes)),
-                // One may be removed meanwhile.
+                // The snapshot may have been deleted concurrently.
                 _ if !shared.disk.exists(&path).map_err(|error| error.to_string())? => {}
                 (Err(error @ Error::Disk { .. }), _) => return Err(error.to_string()),
                 (Ok(_), Err(error)) => return Err(format!("{}: {error}", path.display())),
-                // One that is damaged is of no use to anybody.
+                // Omit a corrupt snapshot.
                 (Err(_), _) => {}
             }
         }
@@ -178,7 +180,8 @@ impl Keeper {
         self.0.made_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether everything that a snapshot names is still here: streams may have been trimmed since. Blocks.
+    /// Returns whether all segments that a snapshot refers to still exist. Trimming may have deleted some of them. This
+    /// call blocks.
     pub fn is_whole(&self, header: &Header) -> bool {
         header.streams.iter().all(|(stream, extent)| {
             let here = |base| {
@@ -189,7 +192,7 @@ impl Keeper {
         })
     }
 
-    /// Makes one of a checkpoint, reading and checking every row on the way. Blocks.
+    /// Creates a snapshot from a checkpoint, and verifies every row while doing so. This call blocks.
     ///
     /// # Errors
     /// See [`Trouble`].
@@ -209,7 +212,7 @@ impl Keeper {
         let path = shared.snapshots.path_unfinished(plan.index);
         let written = self.write(&path, &header, view);
         if written.is_err() {
-            // What is half written is of no use; if it cannot be removed now, it is at the next start.
+            // Delete the partial file. If that fails, it is deleted at the next startup.
             shared.disk.remove_file(&path).ok();
         }
         let sums = written?;
@@ -249,11 +252,11 @@ impl Keeper {
         Ok(())
     }
 
-    /// Keeps the one as of `held`, however old it is, in the place of the one that was kept so before, which goes unless it
-    /// is kept for another reason. Blocks.
+    /// Pins the snapshot at the given index, so that it is retained regardless of its age. The previously pinned
+    /// snapshot is deleted unless it is retained for another reason. This call blocks.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on an I/O error.
     pub fn hold(&self, held: Option<Index>) -> Result<(), Error> {
         let mut shown = self.0.held.lock();
         let before = std::mem::replace(&mut *shown, held);
@@ -266,10 +269,10 @@ impl Keeper {
         }
     }
 
-    /// Removes the one as of `index`, read or not, unless it is one of the newest. Blocks.
+    /// Deletes the snapshot at `index`, even if it is being read, unless it is one of the newest. This call blocks.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on an I/O error.
     pub fn drop_old(&self, index: Index) -> Result<(), Error> {
         let all = self.0.snapshots.list()?;
         match all.iter().rev().skip(SNAPSHOTS_KEPT).any(|old| *old == index) {
@@ -278,21 +281,21 @@ impl Keeper {
         }
     }
 
-    /// Reads every snapshot and checks it; one that is damaged is removed as soon as there is a sound one. Blocks.
+    /// Verifies every snapshot, and deletes corrupt ones other than the newest. This call blocks.
     ///
     /// # Errors
-    /// What is wrong with the newest.
+    /// Fails if the newest snapshot is corrupt, or on an I/O error.
     pub fn check(&self) -> Result<(), Error> {
-        // None comes or goes meanwhile.
+        // The lock prevents snapshots from being created or retired during the check.
         let _alone = self.0.making.lock();
         let newest = self.newest().map(|header| header.index);
         let mut wrong = Ok(());
         for index in self.0.snapshots.list()? {
             match self.0.snapshots.check(index) {
                 Ok(()) => {}
-                // What was held may go at any time.
+                // A formerly pinned snapshot can be deleted at any time.
                 Err(_) if !self.0.disk.exists(&self.0.snapshots.path(index)).unwrap_or(true) => {}
-                // It may be sound.
+                // An I/O error does not mean that the snapshot is corrupt.
                 Err(error @ Error::Disk { .. }) => return Err(error),
                 Err(error) if Some(index) == newest => wrong = Err(error),
                 Err(error) => {
@@ -304,10 +307,11 @@ impl Keeper {
         wrong
     }
 
-    /// Lets go of those that are ahead of the state: it was rebuilt, and will come there again.
+    /// Deletes the snapshots after `applied`. They exist if the state was rebuilt from an earlier point, and the node
+    /// will reach their indexes again.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on an I/O error.
     pub fn forget_after(&self, applied: Index) -> Result<(), Error> {
         for index in self.0.snapshots.list()? {
             if index > applied {
@@ -319,10 +323,10 @@ impl Keeper {
         Ok(())
     }
 
-    /// What files a snapshot consists of. Blocks.
+    /// Lists the files of a snapshot. This call blocks.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on an I/O error.
     pub fn listing(&self, header: &Header) -> Result<SnapshotListing, String> {
         let path = self.0.snapshots.path(header.index);
         let file = self.0.disk.open(&path).and_then(|file| file.len());
@@ -346,15 +350,15 @@ impl Keeper {
         })
     }
 
-    /// Bytes of a piece from where it was asked for, at most [`SNAPSHOT_PIECE_BYTES`]; none at its end. Blocks.
+    /// Reads a chunk of at most [`SNAPSHOT_PIECE_BYTES`]. The result is empty at the end of the file. This call blocks.
     ///
     /// # Errors
-    /// A text for whoever asked.
+    /// Returns a message for the requester.
     pub fn read(&self, piece: &Piece) -> Result<Vec<u8>, String> {
         let path = match &piece.segment {
             None => self.0.snapshots.path(piece.index),
             Some((stream, base)) => {
-                // Only names that are in the snapshot: what was asked for becomes a path.
+                // The name becomes part of a path, so accept only streams that are in the snapshot.
                 let known = self.newest().is_some_and(|header| header.streams.contains_key(stream));
                 if !known {
                     return Err(format!(
@@ -377,12 +381,13 @@ impl Keeper {
     }
 }
 
-/// The name of a segment among a snapshot's files.
+/// Returns the name of a segment in a snapshot's file listing.
 fn segment_name(stream: &str, base: Offset) -> String {
     format!("{STREAMS_DIRECTORY}/{stream}/{:020}.segment", base.0)
 }
 
-/// The segment that a file's name stands for, or none for the snapshot itself; nothing when it is no such name.
+/// Parses a name from a snapshot's file listing. Returns `Some(None)` for the snapshot file itself, and `None` for an
+/// invalid name.
 pub fn segment_of(name: &str) -> Option<Option<(String, Offset)>> {
     if name == SNAPSHOT_FILE {
         return Some(None);
@@ -399,10 +404,10 @@ fn failed(error: std::io::Error) -> Trouble {
     Trouble::Failed(error.to_string())
 }
 
-/// Decodes what a peer asks for.
+/// Decodes a peer's chunk request.
 ///
 /// # Errors
-/// A text for the peer.
+/// Returns a message for the peer.
 pub fn read_piece(body: &[u8]) -> Result<Piece, String> {
     let mut reader = Reader::new(body);
     Piece::decode(&mut reader).map_err(|error| error.to_string())

@@ -1,4 +1,4 @@
-//! Starting a node: what lies on its disk first, then the group, then all that works on it.
+//! Node startup: opens the data on disk, starts Raft, and then starts the components that depend on them.
 
 mod memory;
 mod open;
@@ -45,7 +45,7 @@ use crate::room::Room;
 use crate::snapshots::Trouble;
 use crate::upkeep::Upkeep;
 
-/// What the applier leaves behind once it runs.
+/// The components that exist once the applier is running.
 struct Applying {
     group: Group,
     held: Arc<RwLock<Held>>,
@@ -60,7 +60,7 @@ struct Applying {
     fitness: Fitness,
 }
 
-/// Starts a node over a backend for its state and a socket for its peers.
+/// Starts a node with the given state backend and peer listener.
 pub async fn start(
     config: Config,
     environment: Environment,
@@ -132,7 +132,7 @@ pub async fn start(
     })
 }
 
-/// What the executors work with.
+/// Assembles the context for the background tasks.
 #[expect(
     clippy::too_many_arguments,
     reason = "all that the start has made comes together here"
@@ -171,7 +171,8 @@ fn hands_of(
     }
 }
 
-/// Where this node stands, and whether it was given the name that nodes have without: all others say by themselves that they were given.
+/// Returns this node's configured attributes. `named` is set only if the default name was given explicitly, because any
+/// other name is explicit by definition.
 fn standing_of(config: &Config) -> machine::MemberNotes {
     machine::MemberNotes {
         zone: config.zone.clone(),
@@ -181,7 +182,7 @@ fn standing_of(config: &Config) -> machine::MemberNotes {
     }
 }
 
-/// How this node announces itself.
+/// Returns this node's registration.
 fn register_of(config: &Config, nonce: u64) -> RegisterNode {
     RegisterNode {
         nonce,
@@ -195,7 +196,7 @@ fn register_of(config: &Config, nonce: u64) -> RegisterNode {
 
 type Orders = (mpsc::UnboundedSender<Order>, mpsc::UnboundedReceiver<Order>);
 
-/// Starts the group and, on a thread of its own, the applier behind it.
+/// Starts the Raft group, and the applier on a dedicated thread.
 async fn start_applying(
     config: &Config,
     environment: &Environment,
@@ -267,7 +268,7 @@ async fn start_applying(
     })
 }
 
-/// The members and the sums of the machine's rows, as of the last checkpoint.
+/// Loads the membership and the checksum of the state machine's internal rows from the last checkpoint.
 fn own_rows(held: &Held) -> Result<(Option<MembersRow>, RowSums), StartError> {
     let members = checkpoint::load_members(&held.state).map_err(store_error)?;
     Ok((members, checkpoint::load_sums(&held.state).map_err(store_error)?))
@@ -290,9 +291,9 @@ fn upkeep_of(
     Upkeep::new(environment.clone(), owner, kept, condition.clone(), shown, told)
 }
 
-/// Bytes of written rows, and time spent on entries, after which a checkpoint is due. Members apply the same, so with one
-/// limit they would all write at once, and every sync of the log would wait for it; like this there is mostly a majority
-/// that does not.
+/// Returns the checkpoint thresholds: dirty bytes, and time spent applying entries. They vary by node id. All members
+/// apply the same entries, so with equal thresholds they would checkpoint at the same time and delay every log sync.
+/// With staggered thresholds, a majority is usually not checkpointing.
 fn checkpoint_after(node: NodeId) -> (usize, Duration) {
     let thirds = 3 + (node.0 % 3) as u8;
     (
@@ -305,7 +306,8 @@ fn term_of(log: &Log, applied: Index) -> Option<(Index, Term)> {
     log.term_at(applied).map(|term| (applied, term))
 }
 
-/// Runs the applier on a thread of its own. One that fails may have met damage: then the node must not come back with it.
+/// Runs the applier on a dedicated thread. If it fails, checks the state for corruption, so that the node does not
+/// restart with corrupt data.
 fn run_applier(environment: &Environment, applier: Applier, (orders, orders_in): Orders, condition: &Condition) {
     let (queue, held, condition) = (applier.queue.clone(), applier.held.clone(), condition.clone());
     environment.spawn_worker("applier", async move {
@@ -314,20 +316,20 @@ fn run_applier(environment: &Environment, applier: Applier, (orders, orders_in):
             let files = || backend.check_files().map_err(Trouble::from);
             match checkpoint::check_rows(&*backend.view()).and_then(|_| files()) {
                 Ok(()) => condition.broken(reason),
-                // Too few files that may be open, say: that is no reason to give up what lies there.
+                // A temporary failure, such as the open file limit, is no reason to discard the data.
                 Err(Trouble::Failed(why)) => {
                     condition.broken(format!("{reason}; and its rows could not be read: {why}"))
                 }
                 Err(Trouble::Damaged(why) | Trouble::LogDamaged(why)) => condition.damaged(&why),
             }
         }
-        // Only now: whoever finds the queue closed takes the node for stopped, and what is to be done about it must be
-        // noted by then.
+        // Close the queue last. A closed queue signals that the node has stopped, and any required repair must be
+        // recorded by then.
         queue.close();
     });
 }
 
-/// Starts the driver and the readers, and gives the handle over them.
+/// Starts the driver and the readers, and returns the node's handle.
 fn start_handle(
     config: &Config,
     environment: &Environment,
@@ -416,7 +418,7 @@ fn facts_of(machine: &Machine) -> Facts {
     }
 }
 
-/// Moves whenever the role, the leader or the members change.
+/// Returns a [`Progress`] that wakes its waiters whenever the role, the leader or the membership changes.
 fn watch_group(
     environment: &Environment,
     group: &Group,

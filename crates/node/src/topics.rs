@@ -1,4 +1,4 @@
-//! The node as [`Topics`]: a partition lies in a stream's segments, or in rows where it is compacted.
+//! Implements [`Topics`] for the node. A partition is stored in a stream's segments, or in rows if it is compacted.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

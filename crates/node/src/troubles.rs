@@ -1,4 +1,4 @@
-//! What this node knows to be wrong with the cluster's data, for people.
+//! Human-readable descriptions of the problems that this node has detected in the cluster's data.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use machine::{Catalog, Change, ChangeId, Migration, NodeId, Serving};
 
 use crate::published::{Facts, Twins};
 
-/// A sentence each.
+/// Returns one sentence for each problem.
 pub fn of(facts: &Facts, twins: &Twins) -> Vec<String> {
     let twice = twins.iter().map(|(node, places)| {
         let places: Vec<&str> = places.iter().map(String::as_str).collect();
@@ -25,7 +25,7 @@ pub fn of(facts: &Facts, twins: &Twins) -> Vec<String> {
         .collect()
 }
 
-/// A migration whose next row cannot be taken.
+/// Describes a migration that is blocked by a row that cannot be imported.
 fn held_up((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String> {
     let row = migration.tables.iter().find_map(|table| table.stuck.as_ref())?;
     Some(format!(

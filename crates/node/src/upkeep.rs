@@ -1,4 +1,5 @@
-//! Asks for what keeps a node sound beside its work: snapshots, scans, and the way to a snapshot of another node.
+//! Background maintenance of a node: creating snapshots, running integrity scans, and fetching snapshots from other
+//! nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,8 @@ use crate::repair::{Source, settle};
 use crate::retained::Retained;
 use crate::snapshots::{Keeper, Piece, Trouble};
 
-/// Asks for snapshots and scans, and takes snapshots from others. Clones share it.
+/// A handle for requesting snapshots and scans, and for fetching snapshots from other nodes. Clones share the same
+/// state.
 #[derive(Clone)]
 pub struct Upkeep(Arc<Shared>);
 
@@ -37,19 +39,18 @@ struct Shared {
     counts: UpkeepCounts,
 }
 
-/// What was done so far in this life of the node.
+/// Counters of maintenance work since the node started.
 #[derive(Debug, Default)]
 pub struct UpkeepCounts {
-    /// Snapshots made.
+    /// Snapshots created.
     pub snapshots: Counter,
-    /// Scans that found all in order.
+    /// Scans that found no problem.
     pub scans: Counter,
-    /// Scans that did not.
+    /// Scans that failed.
     pub scans_failed: Counter,
 }
 
 impl Upkeep {
-    /// For a node.
     pub fn new(
         environment: Environment,
         identity: (ClusterId, NodeId),
@@ -72,25 +73,25 @@ impl Upkeep {
         }))
     }
 
-    /// This node's snapshots.
+    /// Returns this node's snapshot store.
     pub fn keeper(&self) -> &Keeper {
         &self.0.keeper
     }
 
-    /// What was done so far.
     pub(crate) fn counts(&self) -> &UpkeepCounts {
         &self.0.counts
     }
 
-    /// This node's condition.
+    /// Returns this node's lifecycle state.
     pub fn condition(&self) -> &Condition {
         &self.0.condition
     }
 
-    /// The newest snapshot if it is as of `at_least` or later, or else one that is made now.
+    /// Returns the newest snapshot if it is intact and its index is `at_least` or later. Otherwise, creates a new
+    /// snapshot.
     ///
     /// # Errors
-    /// A text that says why there is none.
+    /// Returns a message if the snapshot cannot be created.
     pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, String> {
         if let Some(newest) = self.0.keeper.newest().filter(|header| header.index >= at_least) {
             let (keeper, header) = (self.0.keeper.clone(), newest.clone());
@@ -101,32 +102,32 @@ impl Upkeep {
         self.make().await
     }
 
-    /// How many bytes whoever takes that snapshot is sent at most.
+    /// Returns the maximum number of bytes that a download of the snapshot transfers.
     pub async fn bytes_of(&self, header: &Arc<Header>) -> u64 {
         let (keeper, header) = (self.0.keeper.clone(), header.clone());
         let listing = self.work("snapshot look", move || keeper.listing(&header)).await;
-        // Only told: one that cannot be read is noticed when it is.
+        // The size is informational. A read error surfaces when the snapshot is read.
         listing.map_or(0, |listing| listing.files.iter().map(|file| file.bytes).sum())
     }
 
-    /// Makes a snapshot now.
+    /// Creates a snapshot now.
     ///
     /// # Errors
-    /// A text that says why there is none.
+    /// Returns a message if the snapshot cannot be created.
     pub async fn make(&self) -> Result<Arc<Header>, String> {
-        // Before older ones go for it.
+        // Update retention first, because the new snapshot causes older ones to be deleted.
         self.look_what_is_kept().await;
         let (done, wait) = oneshot::channel();
         self.0.orders.send(Order::Snapshot(done)).map_err(|_| stopping())?;
         let made = self.settle(wait.await).map_err(|trouble| trouble.to_string());
         if made.is_ok() {
-            // A change may have switched before it was made, and the log goes only now.
+            // A change may have switched before the snapshot was created, and the log is purged only now.
             self.look_what_is_kept().await;
         }
         made.inspect(|_| self.0.counts.snapshots.increment())
     }
 
-    /// Decides anew what is kept for replay. That it cannot be is no reason to make no snapshot.
+    /// Recomputes which data is retained for replay. A failure is only logged, because it must not prevent a snapshot.
     async fn look_what_is_kept(&self) {
         let retained = self.0.retained.clone();
         if !retained.is_on() {
@@ -138,7 +139,7 @@ impl Upkeep {
         }
     }
 
-    /// Lets go of what is kept for replay: there is no room for it. Says whether anything was.
+    /// Releases all data retained for replay, to free disk space. Returns whether any data was retained.
     pub async fn keep_nothing(&self) -> bool {
         let retained = self.0.retained.clone();
         let holds = retained.holds();
@@ -148,20 +149,20 @@ impl Upkeep {
         holds
     }
 
-    /// The rows as of the next checkpoint, and its entry.
+    /// Returns a view of the rows at the next checkpoint, with the checkpoint's index.
     ///
     /// # Errors
-    /// A text that says why there are none.
+    /// Returns a message if the view cannot be created.
     pub async fn view(&self) -> Result<RowsAsOf, String> {
         let (done, wait) = oneshot::channel();
         self.0.orders.send(Order::View(done)).map_err(|_| stopping())?;
         self.settle(wait.await).map_err(|trouble| trouble.to_string())
     }
 
-    /// Reads everything on disk again and checks it.
+    /// Reads and verifies all data on disk.
     ///
     /// # Errors
-    /// See [`Trouble`]; damage ends the node, too.
+    /// See [`Trouble`]. Corruption also stops the node.
     pub async fn scan(&self) -> Result<Scanned, Trouble> {
         let scanned = self.scan_all().await;
         match &scanned {
@@ -176,7 +177,7 @@ impl Upkeep {
         let unsent = |_| Trouble::Failed(stopping());
         self.0.orders.send(Order::Scan(done)).map_err(unsent)?;
         let scanned = self.settle(wait.await)?;
-        // Last, because a snapshot that is damaged costs nothing but making it anew.
+        // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
             warn!(error, "the newest snapshot is damaged: making a new one");
             self.make().await.map_err(Trouble::Failed)?;
@@ -205,19 +206,19 @@ impl Upkeep {
         .await
     }
 
-    /// A piece of a snapshot.
+    /// Reads one chunk of a snapshot.
     ///
     /// # Errors
-    /// A text for whoever asked.
+    /// Returns a message for the requesting peer.
     pub async fn read(&self, piece: Piece) -> Result<Vec<u8>, String> {
         let keeper = self.0.keeper.clone();
         self.work("snapshot read", move || keeper.read(&piece)).await
     }
 
-    /// Does what blocks on a thread of its own. A panic of it is one of its errors.
+    /// Runs blocking work on a separate thread. A panic is converted to an error.
     ///
     /// # Errors
-    /// As the work, or that the node is stopping.
+    /// Returns the work's error, or reports that the node is stopping.
     pub async fn work<T: Send + 'static>(
         &self,
         name: &'static str,
@@ -226,15 +227,15 @@ impl Upkeep {
         let (done, wait) = oneshot::channel();
         self.0.environment.spawn_worker(name, async move {
             let worked = Stop::caught(|| Ok(work()));
-            // Whoever asked may have gone.
+            // The caller may have stopped waiting.
             done.send(worked.unwrap_or_else(|stop| Err(stop.reason().to_owned())))
                 .ok();
         });
         wait.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    /// The leader has purged what this node lacks: takes its snapshot, unless it is on the way already. Gives how far
-    /// this node has come.
+    /// Handles the leader's offer of a snapshot, which is sent when the leader has purged entries that this node needs.
+    /// Starts a download unless one is in progress. Returns this node's applied index.
     pub fn offered(&self, offer: Offer) -> Index {
         let applied = self.0.published.facts().applied;
         if applied < offer.index && !self.0.fetching.swap(true, Ordering::AcqRel) {
@@ -257,7 +258,7 @@ impl Upkeep {
             Ok::<_, String>(header)
         };
         match fetched.await {
-            // The leader may have had the entries after all, and the node goes on from there.
+            // The leader may have had the entries after all, in which case the node has caught up from the log.
             Ok(header) if header.index <= shared.published.facts().applied => {
                 info!(index = %header.index, "a snapshot has come too late to be of use");
                 shared.fetching.store(false, Ordering::Release);
@@ -265,7 +266,8 @@ impl Upkeep {
             Ok(header) => shared.condition.install(header.index),
             Err(error) => {
                 warn!(error, "a snapshot could not be fetched: the leader will offer it again");
-                // What made it fail is hardly gone at once, and the leader offers it five times a second.
+                // The cause of the failure is likely to persist, and the leader repeats its offer five times per
+                // second.
                 shared.environment.sleep(REBUILD_RETRY).await;
                 shared.fetching.store(false, Ordering::Release);
             }
@@ -273,14 +275,14 @@ impl Upkeep {
     }
 }
 
-/// Why nothing came of what was asked for when the node went meanwhile.
+/// The error message for a request that was interrupted because the node stopped.
 pub const STOPPING: &str = "the node is stopping";
 
 fn stopping() -> String {
     STOPPING.to_owned()
 }
 
-/// How a node introduces itself to its peers.
+/// Returns the handshake message that this node sends to its peers.
 pub fn hello(cluster: ClusterId, node: NodeId) -> Hello {
     Hello {
         version_min: frames::VERSION_MIN,

@@ -1,4 +1,5 @@
-//! Whole nodes and their streams: trimming by hand and by itself, the same on every node, and consumers across leaders.
+//! Streams on complete nodes: manual and automatic trimming, identical contents on every node, and consumers across
+//! leader changes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,10 +20,10 @@ use store::streams::StreamOptions;
 use tempfile::TempDir;
 
 const STREAM: &str = "teller.told";
-/// Long enough for a machine that does much else; nothing waits for all of it.
+/// The timeout for all waits. It is generous for busy machines, and a passing test never reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Tells its stream what it is told.
+/// An application that emits each command's payload to its stream.
 struct Teller;
 
 impl Application for Teller {
@@ -133,7 +134,7 @@ impl World {
         assert!(waited.await.is_ok(), "{what} did not come");
     }
 
-    /// At the leader, whoever that is by then.
+    /// Runs `attempt` on whichever member is the leader.
     async fn at_leader<T, F>(&self, members: &[&Member], attempt: impl Fn(Arc<dyn Cluster>) -> F) -> T
     where
         F: Future<Output = Result<T, SubmitError>>,
@@ -172,7 +173,7 @@ impl World {
         self.until("the application", || members.iter().all(in_force)).await;
     }
 
-    /// Tells so many events of some hundred bytes.
+    /// Emits `count` events of about 400 bytes each.
     async fn tell(&self, members: &[&Member], count: usize) {
         for number in 0..count {
             let request = Request {
@@ -207,7 +208,7 @@ impl World {
         self.propose(members, Body::CommitConsumer(commit)).await
     }
 
-    /// The indexes of a member's snapshots.
+    /// Returns the indexes of a member's snapshots.
     fn snapshots(&self, member: &str) -> Vec<u64> {
         let entries = std::fs::read_dir(self.directory.path().join(member).join("snapshots")).expect("snapshots");
         let index = |name: String| name.strip_suffix(".snapshot")?.parse().ok();
@@ -216,7 +217,7 @@ impl World {
             .collect()
     }
 
-    /// The files of a member's stream, by name.
+    /// Returns the files of a member's stream, by name.
     fn files(&self, member: &str) -> BTreeMap<String, Vec<u8>> {
         let directory = self.directory.path().join(member).join("streams").join(STREAM);
         let entries = std::fs::read_dir(directory).expect("the stream's directory");
@@ -234,7 +235,7 @@ fn extent(member: &Member) -> (u64, u64) {
     (status.start.0, status.end.0)
 }
 
-/// The offsets from `from` to the end, or where the stream begins.
+/// Returns the offsets from `from` to the end. If `from` was trimmed, returns the stream's start as the error.
 async fn read(member: &Member, from: u64) -> Result<Vec<u64>, u64> {
     let mut offsets = Vec::new();
     loop {
@@ -267,7 +268,7 @@ async fn a_stream_trimmed_by_hand_gives_its_room_back_and_stays_trimmed() {
     assert_eq!(extent(&a), (40, 60), "at once");
     assert_eq!(read(&a, 39).await, Err(40));
     assert_eq!(read(&a, 40).await, Ok((40..60).collect()));
-    // Nothing else is written: the checkpoint comes for the trimming alone.
+    // Nothing else is written, so the trim alone must trigger the checkpoint.
     let gone = |count: usize| world.files("a").len() <= before.len() - count;
     world.until("the room", || gone(3)).await;
     let left = world.files("a");
@@ -277,7 +278,7 @@ async fn a_stream_trimmed_by_hand_gives_its_room_back_and_stays_trimmed() {
     );
     a.stop().await;
 
-    // After a restart, and for a node that joins and applies everything from the first entry on.
+    // The trim also holds after a restart, and on a new node that applies the log from the first entry.
     let a = world.start("a", None).await;
     world
         .until("the streams", || a.cluster.streams().contains_key(STREAM))
@@ -312,14 +313,14 @@ async fn streams_are_kept_to_their_limit_on_every_node_alike_whoever_leads() {
     world.tell(&[&a, &b, &c], 80).await;
     let kept = |member: &Member| member.cluster.streams()[STREAM].bytes < 10_000 + 5000;
     world.until("the limit", || kept(&a)).await;
-    // Another one leads, and goes on with it.
+    // A new leader continues to enforce the limit.
     a.node.prepare_to_stop().await;
     a.stop().await;
     world.tell(&[&b, &c], 80).await;
     world.until("the limit at both", || kept(&b) && kept(&c)).await;
     let (start, end) = extent(&b);
     assert!(start > 80 && end == 160, "{start} to {end}");
-    // The one that was away comes back.
+    // Restart the stopped node.
     let a = world.start("a", None).await;
     let equal = || {
         let files: Vec<_> = [&a, &b, &c].iter().map(|member| world.files(member.name)).collect();
@@ -352,7 +353,7 @@ async fn a_consumer_survives_its_leader_and_is_the_same_on_every_node() {
     ));
     a.node.prepare_to_stop().await;
     a.stop().await;
-    // Whoever answers, once it knows that it is fresh.
+    // Every node returns the offset once it has confirmed that it is up to date.
     for member in [&b, &c] {
         let fresh = timeout(&world.environment, PATIENCE, async {
             while member.cluster.fresh().await.is_err() {
@@ -363,7 +364,7 @@ async fn a_consumer_survives_its_leader_and_is_the_same_on_every_node() {
         let consumer = member.cluster.consumers().get(STREAM, "audit").expect("it is there");
         assert_eq!(consumer.offset, Offset(12));
     }
-    // Two readers under one name: the second is told.
+    // Two readers share one consumer name, and the second commit is rejected.
     assert!(matches!(
         world.commit(&[&b, &c], 15, Some(12)).await,
         Decision::Done { .. }
@@ -379,7 +380,7 @@ async fn a_consumer_survives_its_leader_and_is_the_same_on_every_node() {
         ),
         "{second:?}"
     );
-    // From a checkpoint and the log, too.
+    // The offset is also restored from a checkpoint and the log.
     let a = world.start("a", None).await;
     let here = || {
         a.cluster
@@ -407,11 +408,12 @@ async fn a_node_that_joins_by_a_snapshot_gets_trimmed_streams_and_consumers_as_t
     let whole = a.node.upkeep().make().await.expect("a snapshot");
     let first = whole.streams[STREAM].segments[0].base;
     assert!(first > Offset(0), "what is trimmed is not in it");
-    // By itself the node lets the log go that a snapshot replaces: whoever joins then needs one.
+    // The node automatically purges the log that a snapshot replaces, so a joining node needs a snapshot.
     world.tell(&[&a], 60).await;
     let newest = || world.snapshots("a").into_iter().max().unwrap_or_default();
     world.until("the next snapshot", || newest() > whole.index.0).await;
-    // What it names is trimmed in turn before anybody asks for it, and is too little to make the next one by itself.
+    // Trim the segments that this snapshot refers to before any node requests it. The trim is too small to trigger
+    // another snapshot.
     world.trim(&[&a], 100).await;
     let gone = || !world.files("a").contains_key(&format!("{:020}.segment", first.0));
     world.until("the room", gone).await;
@@ -441,7 +443,7 @@ async fn streams_are_trimmed_also_when_the_disk_takes_nothing_else() {
     world.install(&[&a]).await;
     world.tell(&[&a], 60).await;
     a.stop().await;
-    // Less is free than is to be kept in reserve, and more than half of it.
+    // The free space is less than the reserve, but more than half of it.
     let free = world
         .environment
         .disk
@@ -453,7 +455,7 @@ async fn streams_are_trimmed_also_when_the_disk_takes_nothing_else() {
         loop {
             match a.cluster.propose(Body::OpenSession).await {
                 Err(SubmitError::DiskFull(_)) => return,
-                // It has not looked yet, or does not lead yet.
+                // The node has not checked the disk yet, or is not the leader yet.
                 Ok(_) | Err(_) => world.environment.sleep(Duration::from_millis(20)).await,
             }
         }

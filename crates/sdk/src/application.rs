@@ -2,33 +2,35 @@ use crate::{Command, Context, Migration, Query, Refusal, Reply};
 
 /// Deterministic code that runs on every node of a cluster.
 ///
-/// Implement it for a unit struct: everything that is to be remembered belongs into tables. A field would be lost, as a
-/// guest is begun anew for each entry of the log.
+/// Implement this trait for a unit struct, and store all state in tables. Data in a field would be lost, because a new
+/// guest instance is created for each log entry.
 ///
-/// **Refusal or trap.** A [`Refusal`] is the application's answer: "no", with a reason. A panic is a trap: the caller
-/// learns that the application failed. Either way nothing that the call wrote or emitted takes effect.
+/// **Refusals and traps.** A [`Refusal`] is a normal response in which the application declines the request and gives a
+/// reason. A panic is a trap, which the caller sees as a failure of the application. In both cases, the call's writes
+/// and events are discarded.
 pub trait Application: Send + Sync {
-    /// Runs a command that the manifest names, in one of the versions it names.
+    /// Runs a command. The command's name and version are always among those that the manifest declares.
     ///
     /// # Errors
-    /// The application declines; nothing is changed.
+    /// Returns a refusal if the application declines the command. The command then has no effect.
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal>;
 
-    /// Answers a query that the manifest names. Writing or emitting here is a trap.
+    /// Runs a query that the manifest declares. Writing or emitting in a query causes a trap.
     ///
     /// # Errors
-    /// The application declines.
+    /// Returns a refusal if the application declines the query.
     fn query(&self, context: &mut Context<'_>, query: Query<'_>) -> Result<Reply, Refusal> {
         let _ = context;
         Err(query.unknown())
     }
 
-    /// Brings one document from one shape into another, between this version's shape of a table and those that the
-    /// manifest says it `converts`: up when a row of the old version is read, down so that the change can be taken back.
-    /// What goes up must come down again unharmed. It sees nothing but the row.
+    /// Converts one document between this version's shape of a table and a shape that the manifest lists under
+    /// `converts`. A row is converted up when it was written by the old version, and down so that the upgrade can be
+    /// reverted. Converting up and then down must restore the original document. The conversion has access only to the
+    /// row.
     ///
     /// # Errors
-    /// The document cannot be brought into that shape; the command that needed it fails.
+    /// Returns a refusal if the document cannot be converted. The command that needed the row then fails.
     fn migrate(&self, row: Migration<'_>) -> Result<Vec<u8>, Refusal> {
         Err(row.unknown())
     }

@@ -2,18 +2,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Command, Context, Refusal, Reply};
 
-/// The table of the pieces.
+/// The table that stores the chunks.
 const TABLE: &str = "pieces";
-/// Pieces that no command has named go after so long.
+/// The time after which chunks expire if no command has kept their blob.
 const UNNAMED_MS: u64 = 3_600_000;
-/// The most pieces that one has.
+/// The maximum number of chunks in a blob.
 const PIECES_MAX: u32 = 64;
 
-/// A value of up to 16 MiB of any bytes. It comes in pieces before the command that names it, and lies in pieces: no command and no
-/// row holds all of one. Documents and payloads have this reference to it.
+/// A reference to a binary value of up to 16 MiB. The value is uploaded in chunks before the command that refers to it,
+/// and is stored in chunks, so no command or row contains all of it. Documents and payloads contain only this
+/// reference.
 ///
-/// The manifest has a command `piece`, which the application hands to [`Blob::take`], and a table `pieces`. A client sends the bytes to
-/// `POST /v1/apps/{app}/blobs`, and puts the reference that it gets into its command. Each reference belongs into one document.
+/// The manifest must declare a table `pieces`, and a command `piece` that the application passes to [`Blob::take`]. A
+/// client uploads the bytes to `POST /v1/apps/{app}/blobs`, and includes the returned reference in its command. Store
+/// each reference in only one document.
 ///
 /// ```
 /// # use sdk::{Blob, Command, Context, Refusal, Reply};
@@ -36,22 +38,23 @@ const PIECES_MAX: u32 = 64;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blob {
-    /// What it is, as whoever sent it has said.
+    /// The media type, as declared by the uploader.
     pub media: String,
-    /// How long it is.
+    /// The length in bytes.
     pub bytes: u64,
-    /// What its pieces are found by.
+    /// The upload id, which is the prefix of the chunks' keys.
     upload: String,
-    /// How many there are.
+    /// The number of chunks.
     pieces: u32,
 }
 
 impl Blob {
-    /// Takes a piece: the command `piece`, which nodes send. Its payload is the upload's name behind its length in a byte, the piece's
-    /// place in four (little-endian), and the piece.
+    /// Stores a chunk. This implements the `piece` command, which nodes send during an upload. The payload consists of
+    /// the length of the upload id (one byte), the id, the chunk's index (four bytes, little-endian) and the chunk's
+    /// data.
     ///
     /// # Errors
-    /// It is no piece.
+    /// Refuses if the payload is malformed.
     pub fn take(context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         let parts = command.payload.split_first().and_then(|(length, rest)| {
             let (upload, rest) = rest.split_at_checked(usize::from(*length))?;
@@ -64,7 +67,7 @@ impl Blob {
         let until = context.time_ms().saturating_add(UNNAMED_MS);
         let key = key(upload, place);
         let mut pieces = context.table::<()>(TABLE);
-        // One that is sent again, and that a document has named since, stays as long as that does.
+        // If a chunk is sent again after a document has referred to it, its longer lifetime must be preserved.
         if !pieces.contains(&key) || pieces.expires_at(&key).is_some_and(|kept| kept < until) {
             context.host().put(TABLE, key.as_bytes(), piece);
             context.table::<()>(TABLE).expire(key, until);
@@ -72,18 +75,18 @@ impl Blob {
         Ok(Reply::empty())
     }
 
-    /// Keeps it until it is deleted. Without this it goes an hour after it was sent.
+    /// Retains the blob until it is deleted. Otherwise, the blob expires an hour after it was uploaded.
     ///
     /// # Errors
-    /// Some of it has not come, or has gone since.
+    /// Refuses if a chunk has not arrived or has expired.
     pub fn keep(&self, context: &mut Context<'_>) -> Result<(), Refusal> {
         self.each(context, |pieces, key| pieces.keep(key))
     }
 
-    /// Keeps it until the time of the log has come to `at_ms`.
+    /// Retains the blob until log time reaches `at_ms`.
     ///
     /// # Errors
-    /// As [`Blob::keep`].
+    /// See [`Blob::keep`].
     pub fn keep_until(&self, context: &mut Context<'_>, at_ms: u64) -> Result<(), Refusal> {
         self.each(context, |pieces, key| pieces.expire(key, at_ms))
     }
@@ -108,7 +111,7 @@ impl Blob {
         }
     }
 
-    /// The places of its pieces. A client may claim any number of them.
+    /// Returns the indexes of the chunks. The count is validated because it comes from the client.
     fn places(&self) -> Result<std::ops::Range<u32>, Refusal> {
         match self.pieces {
             0..=PIECES_MAX => Ok(0..self.pieces),
@@ -116,10 +119,10 @@ impl Blob {
         }
     }
 
-    /// Its bytes.
+    /// Returns the blob's contents.
     ///
     /// # Errors
-    /// As [`Blob::keep`].
+    /// See [`Blob::keep`].
     pub fn read(&self, context: &mut Context<'_>) -> Result<Vec<u8>, Refusal> {
         let (mut whole, mut piece) = (Vec::new(), Vec::new());
         for place in 0..self.pieces {
@@ -134,7 +137,7 @@ impl Blob {
         Ok(whole)
     }
 
-    /// Deletes it. The document that names it is the application's to change.
+    /// Deletes the blob. The application must update the document that refers to it.
     pub fn delete(&self, context: &mut Context<'_>) {
         let mut pieces = context.table::<()>(TABLE);
         for place in self.places().unwrap_or_default() {
@@ -148,7 +151,7 @@ fn incomplete() -> Refusal {
     Refusal::coded("incomplete", why)
 }
 
-/// Where a piece lies.
+/// Returns the key of a chunk.
 fn key(upload: &str, place: u32) -> String {
     format!("{upload}/{place:08x}")
 }

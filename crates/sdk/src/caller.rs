@@ -2,24 +2,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::Context;
 
-/// Holds who asks. No table of a manifest can have its name.
+/// The virtual table that contains the caller. A manifest cannot declare a table with this name.
 pub(crate) const CALLER: &str = "/caller";
 
-/// Who has sent a command, as the cluster knows them.
+/// The authenticated client that sent a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// The principal: what a token or a certificate is for.
+    /// The name of the principal that the token or certificate identifies.
     pub name: String,
-    /// Groups that it belongs to.
+    /// The groups to which the principal belongs.
     #[serde(default)]
     pub groups: Vec<String>,
 }
 
 impl Context<'_> {
-    /// Who has sent the command: the same on every node, and whenever the log is replayed. None where whoever it is has shown no
-    /// credentials, for commands that the application has given itself with a timer, and in queries.
+    /// Returns the client that sent the command. The result is the same on every node and in every replay. Returns
+    /// `None` for clients without credentials, for commands run by a timer, and in queries.
     ///
-    /// It takes level 2 of the cluster.
+    /// Requires cluster level 2.
     pub fn caller(&mut self) -> Option<Caller> {
         let mut known = Vec::new();
         let is_known = self.host().get(CALLER, b"", &mut known);

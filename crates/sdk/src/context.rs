@@ -6,19 +6,21 @@ use serde::de::DeserializeOwned;
 use crate::unknown::UnknownFields;
 use crate::{Host, Refusal, Table, json};
 
-/// The name under which the host keeps the configuration of a version.
+/// The virtual table that contains the version's configuration.
 pub(crate) const CONFIG: &str = "/config";
 
-/// What an application sees of the world during one call: its tables, its streams, the entry's time, index and chance.
+/// An application's interface to the host during one call: its tables and streams, the entry's time and index, and
+/// random numbers.
 pub struct Context<'h> {
     host: &'h mut dyn Host,
-    /// One buffer for every document and event that is read or written, so that a command allocates little.
+    /// A buffer that is reused for all documents and events, to reduce allocations.
     scratch: Vec<u8>,
     unknown: UnknownFields,
 }
 
 impl<'h> Context<'h> {
-    /// A context over a host. Applications are handed one; those who run applications make it.
+    /// Creates a context for `host`. Only code that runs applications needs this, because an application receives its
+    /// context as an argument.
     pub fn new(host: &'h mut dyn Host) -> Self {
         Context::with_scratch(host, Vec::new())
     }
@@ -31,7 +33,7 @@ impl<'h> Context<'h> {
         }
     }
 
-    /// For a call that writes nothing.
+    /// Marks the context as read-only.
     #[cfg(target_arch = "wasm32")]
     pub(crate) fn reading(mut self) -> Self {
         self.unknown.reads_only = true;
@@ -43,7 +45,7 @@ impl<'h> Context<'h> {
         self.scratch
     }
 
-    /// The table of that name, with documents of type `T`.
+    /// Returns the table `name`, with documents of type `T`.
     pub fn table<'c, T>(&'c mut self, name: &'c str) -> Table<'c, T> {
         Table {
             host: &mut *self.host,
@@ -54,10 +56,10 @@ impl<'h> Context<'h> {
         }
     }
 
-    /// What the manifest of the version says under that name in `[config]`; none: nothing.
+    /// Returns the value of `name` in the `[config]` section of the version's manifest, or `None` if it is not set.
     ///
     /// # Errors
-    /// It is not a `T`.
+    /// Refuses if the value cannot be deserialized as a `T`.
     pub fn config<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, Refusal> {
         if !self.host.get(CONFIG, name.as_bytes(), &mut self.scratch) {
             return Ok(None);
@@ -65,10 +67,10 @@ impl<'h> Context<'h> {
         json::decode(&self.scratch, || format!("{name} in the manifest's [config]")).map(Some)
     }
 
-    /// Appends an event to a stream, as JSON. The events of one key keep their order wherever they are carried.
+    /// Appends an event to a stream, as JSON. Events with the same key keep their order wherever they are delivered.
     ///
     /// # Errors
-    /// The value cannot be written as JSON.
+    /// Refuses if the event cannot be serialized as JSON.
     pub fn emit<T: Serialize + ?Sized>(
         &mut self,
         stream: &str,
@@ -83,7 +85,7 @@ impl<'h> Context<'h> {
     /// Appends an event without a key to a stream, as JSON.
     ///
     /// # Errors
-    /// The value cannot be written as JSON.
+    /// Refuses if the event cannot be serialized as JSON.
     pub fn emit_unkeyed<T: Serialize + ?Sized>(&mut self, stream: &str, event: &T) -> Result<(), Refusal> {
         json::encode(event, &mut self.scratch)?;
         self.host.emit(stream, None, &self.scratch);
@@ -105,14 +107,14 @@ impl<'h> Context<'h> {
         self.host.random()
     }
 
-    /// Writes a line into the log of each node that runs the call, beside the entry's index. It is no part of the reply, nor of
-    /// anything that is stored, and a node that has too much to write leaves lines out. `sdk::println!` does the same where no
-    /// context is at hand.
+    /// Writes a line, with the entry's index, to the diagnostic log of each node that runs the call. The line is not
+    /// part of the reply or of the state, and a node drops lines if there are too many. `sdk::println!` does the same
+    /// without a context.
     pub fn log(&mut self, line: impl AsRef<str>) {
         self.host.log(line.as_ref());
     }
 
-    /// The host itself, for tables and streams of opaque bytes.
+    /// Returns the underlying host, for tables and streams of raw bytes.
     pub fn host(&mut self) -> &mut dyn Host {
         &mut *self.host
     }

@@ -1,23 +1,24 @@
-/// What runs an application: the imports of the ABI as a trait, over bytes.
+/// The host that runs an application: the ABI's imports as a trait over raw bytes.
 ///
-/// **A host call that is refused does not return.** A table or stream that the manifest does not name, a key or document
-/// past its limit, a write in a query: all these are errors in the application, and end the call with all its effects
-/// undone. In a guest the import traps. An implementation that is linked in unwinds with a payload of its own
-/// (`std::panic::resume_unwind(Box::new(Payload))`, which calls no panic hook) and catches that where it made the
-/// call; any other payload is a panic of the application.
+/// **A rejected host call does not return.** It is an application error to use a table or stream that the manifest does
+/// not declare, to exceed the size limit of a key or document, or to write in a query. Such an error aborts the call
+/// and discards all its effects. In a guest, the import traps. A native host unwinds with its own payload type
+/// (`std::panic::resume_unwind(Box::new(Payload))`, which does not run the panic hook), and catches it where it called
+/// the application. Any other payload is a panic of the application.
 pub trait Host {
-    /// Reads the document under `key` into `document`, whose earlier content is replaced; false when there is none.
+    /// Reads the document with `key` into `document`, replacing the buffer's contents. Returns `false` if the row does
+    /// not exist.
     fn get(&mut self, table: &str, key: &[u8], document: &mut Vec<u8>) -> bool;
 
     /// Writes a document.
     fn put(&mut self, table: &str, key: &[u8], document: &[u8]);
 
-    /// Removes a document; no error when there is none.
+    /// Deletes a document. Deleting a missing document is not an error.
     fn delete(&mut self, table: &str, key: &[u8]);
 
-    /// Shows `visit` at most `limit` pairs of key and document in order of key, from `start` (included) to `end`
-    /// (excluded; none: to the end of the table), or from the end to the start. It may show fewer than there are, but
-    /// shows at least one if there is one and `limit` is not 0.
+    /// Calls `visit` with up to `limit` pairs of key and document, in key order or in reverse. `start` is inclusive.
+    /// `end` is exclusive, and `None` means the end of the table. The host may visit fewer pairs than exist, but visits
+    /// at least one if the range is not empty and `limit` is not 0.
     fn scan(
         &mut self,
         table: &str,
@@ -31,17 +32,18 @@ pub trait Host {
     /// Appends an event to a stream.
     fn emit(&mut self, stream: &str, key: Option<&[u8]>, value: &[u8]);
 
-    /// The entry's time: milliseconds since the Unix epoch, never going back. The same on every node.
+    /// Returns the entry's log time, in milliseconds since the Unix epoch. It never decreases, and is the same on every
+    /// node.
     fn time(&mut self) -> u64;
 
-    /// The entry's index in the log.
+    /// Returns the entry's log index.
     fn index(&mut self) -> u64;
 
-    /// The next of a sequence of numbers that is seeded by the entry and the command's place in it: the same on every
-    /// node. Whoever can read the log can predict it; it is no secret.
+    /// Returns the next pseudorandom number. The sequence is seeded by the entry and the command's position in it, so
+    /// it is the same on every node. Anyone who can read the log can predict it, so do not use it for secrets.
     fn random(&mut self) -> u64;
 
-    /// Writes a line into the log of the program that runs the application, if it has one.
+    /// Writes a line to the diagnostic log of the program that runs the application, if it has one.
     fn log(&mut self, line: &str) {
         let _ = line;
     }

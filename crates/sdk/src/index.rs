@@ -6,15 +6,16 @@ use serde::de::DeserializeOwned;
 use crate::unknown::UnknownFields;
 use crate::{Host, Refusal, Row, Scan, json};
 
-/// A walk over the rows of a table in the order of an index that the manifest declares: nothing first, then false, true, numbers and
-/// texts. It costs more than a [`Scan`] of the table, since each row is looked up by itself.
+/// A scan of a table's rows in the order of an index that the manifest declares. Null and missing values sort first,
+/// followed by false, true, numbers and strings. It costs more than a [`Scan`] of the table, because each row is looked
+/// up separately.
 #[must_use = "a scan reads nothing before `rows` or `each`"]
 pub struct IndexScan<'c, T> {
     host: &'c mut dyn Host,
     unknown: &'c mut UnknownFields,
     name: String,
     equals: Vec<String>,
-    /// Each with the name that the host knows it by.
+    /// The prefix, start and end bounds, each with the name that the host expects.
     others: Vec<(&'static str, String)>,
     refused: Option<Refusal>,
     limit: usize,
@@ -45,50 +46,50 @@ impl<'c, T: DeserializeOwned> IndexScan<'c, T> {
         })
     }
 
-    /// Only rows with this value in the first field; asked for again, in the second field, and so on.
+    /// Selects rows with this value in the first indexed field. Further calls apply to the second field, and so on.
     pub fn equals<V: Serialize + ?Sized>(mut self, value: &V) -> Self {
         let value = self.value(value);
         self.equals.push(value);
         self
     }
 
-    /// Only rows whose text in the field behind those of `equals` begins so.
+    /// Selects rows in which the first field not fixed by `equals` is a string that starts with `prefix`.
     pub fn prefix(mut self, prefix: &str) -> Self {
         let prefix = self.value(prefix);
         self.others.push(("prefix", prefix));
         self
     }
 
-    /// Begins at this value of the field behind those of `equals`, included.
+    /// Sets the inclusive lower bound of the first field not fixed by `equals`.
     pub fn start<V: Serialize + ?Sized>(mut self, value: &V) -> Self {
         let value = self.value(value);
         self.others.push(("start", value));
         self
     }
 
-    /// Ends before this value of that field.
+    /// Sets the exclusive upper bound of the first field not fixed by `equals`.
     pub fn end<V: Serialize + ?Sized>(mut self, value: &V) -> Self {
         let value = self.value(value);
         self.others.push(("end", value));
         self
     }
 
-    /// At most so many rows.
+    /// Limits the number of rows.
     pub fn limit(mut self, rows: usize) -> Self {
         self.limit = rows;
         self
     }
 
-    /// From the last row to the first.
+    /// Scans in reverse order.
     pub fn reverse(mut self) -> Self {
         self.reverse = true;
         self
     }
 
-    /// The rows.
+    /// Returns the matching rows.
     ///
     /// # Errors
-    /// A document is not a `T`, or a value cannot be written as JSON.
+    /// Refuses if a document cannot be deserialized as a `T`, or if a filter value cannot be serialized as JSON.
     pub fn rows(self) -> Result<Vec<Row<T>>, Refusal> {
         let mut rows = Vec::new();
         self.each(|key, document| {
@@ -99,10 +100,10 @@ impl<'c, T: DeserializeOwned> IndexScan<'c, T> {
         Ok(rows)
     }
 
-    /// Shows each row to `visit`, without holding more than one page of them, and gives their number.
+    /// Calls `visit` for each row, holding at most one page of rows in memory. Returns the number of rows.
     ///
     /// # Errors
-    /// As [`IndexScan::rows`], or `visit` refuses.
+    /// Refuses in the same cases as [`IndexScan::rows`], or if `visit` refuses.
     pub fn each(self, visit: impl FnMut(&[u8], T) -> Result<(), Refusal>) -> Result<usize, Refusal> {
         if let Some(refusal) = self.refused {
             return Err(refusal);
@@ -120,8 +121,8 @@ impl<'c, T: DeserializeOwned> IndexScan<'c, T> {
     }
 }
 
-/// The key of the row that stands at a place of an index, as the host gives it: two bytes, least last, say how long the values are that
-/// stand before it.
+/// Extracts the row's key from an index position returned by the host. The position consists of the length of the
+/// indexed values (two bytes, big-endian), the values, and the key.
 pub(crate) fn row_key(place: &[u8]) -> &[u8] {
     let behind = place.split_first_chunk().and_then(|(length, rest)| {
         let length = usize::from(u16::from_be_bytes(*length));

@@ -5,26 +5,26 @@ use crate::{Refusal, json};
 /// A client's command.
 #[derive(Debug, Clone, Copy)]
 pub struct Command<'a> {
-    /// The command's name, one of those that the manifest lists.
+    /// The command's name, which is one that the manifest lists.
     pub name: &'a str,
-    /// Version of the payload, one of those that the manifest lists for the command.
+    /// The payload's version, which is one that the manifest lists for the command.
     pub version: u16,
     /// The payload as the client sent it.
     pub payload: &'a [u8],
 }
 
 impl<'a> Command<'a> {
-    /// The payload, read as JSON. Texts of `T` may borrow from it. A struct must come as an object: an array would fill its
-    /// fields by their position.
+    /// Deserializes the payload from JSON. Strings in `T` may borrow from the payload. A struct must be encoded as an
+    /// object, because an array would fill its fields by position. Fields that `T` does not have are ignored, unless
+    /// `T` has `#[serde(deny_unknown_fields)]`.
     ///
     /// # Errors
-    /// It is malformed, with what is wrong and where. Fields that `T` does not have are passed over, unless `T` says
-    /// `#[serde(deny_unknown_fields)]`.
+    /// Refuses if the payload is malformed, with the cause and position of the error.
     pub fn json<T: Deserialize<'a>>(&self) -> Result<T, Refusal> {
         json::decode_payload(self.payload, || format!("the payload of command {}", self.name))
     }
 
-    /// The refusal for a command that the application does not know, although its manifest names it.
+    /// Returns the refusal for a command that the manifest declares but the application does not handle.
     #[must_use]
     pub fn unknown(&self) -> Refusal {
         Refusal::coded(
@@ -37,25 +37,25 @@ impl<'a> Command<'a> {
     }
 }
 
-/// A reader's question.
+/// A client's query.
 #[derive(Debug, Clone, Copy)]
 pub struct Query<'a> {
-    /// The query's name, one of those that the manifest lists.
+    /// The query's name, which is one that the manifest lists.
     pub name: &'a str,
-    /// The payload as the reader sent it; may be empty.
+    /// The payload as the client sent it. It may be empty.
     pub payload: &'a [u8],
 }
 
 impl<'a> Query<'a> {
-    /// The payload, read as JSON. Texts of `T` may borrow from it.
+    /// Deserializes the payload from JSON. Strings in `T` may borrow from the payload.
     ///
     /// # Errors
-    /// It is malformed, with what is wrong and where.
+    /// Refuses if the payload is malformed, with the cause and position of the error.
     pub fn json<T: Deserialize<'a>>(&self) -> Result<T, Refusal> {
         json::decode_payload(self.payload, || format!("the payload of query {}", self.name))
     }
 
-    /// The refusal for a query that the application does not know, although its manifest names it.
+    /// Returns the refusal for a query that the manifest declares but the application does not handle.
     #[must_use]
     pub fn unknown(&self) -> Refusal {
         Refusal::coded(
@@ -68,26 +68,26 @@ impl<'a> Query<'a> {
     }
 }
 
-/// One document on its way from one shape into another.
+/// A document to convert from one shape to another.
 #[derive(Debug, Clone, Copy)]
 pub struct Migration<'a> {
     /// The table's name.
     pub table: &'a str,
-    /// The shape that the document has.
+    /// The document's current shape.
     pub from: u16,
-    /// The shape that is wanted.
+    /// The target shape.
     pub to: u16,
-    /// The row's key; it stays.
+    /// The row's key, which the conversion does not change.
     pub key: &'a [u8],
     /// The document in shape `from`.
     pub document: &'a [u8],
 }
 
 impl<'a> Migration<'a> {
-    /// The document, read as JSON.
+    /// Deserializes the document from JSON.
     ///
     /// # Errors
-    /// It is not a `T`.
+    /// Refuses if the document cannot be deserialized as a `T`.
     pub fn json<T: Deserialize<'a>>(&self) -> Result<T, Refusal> {
         json::decode(self.document, || {
             format!(
@@ -99,7 +99,7 @@ impl<'a> Migration<'a> {
         })
     }
 
-    /// The refusal for a conversion that the application does not know, although its manifest names it.
+    /// Returns the refusal for a conversion that the manifest declares but the application does not handle.
     #[must_use]
     pub fn unknown(&self) -> Refusal {
         Refusal::coded(

@@ -8,7 +8,7 @@ use crate::named::Named;
 #[cfg(target_arch = "wasm32")]
 use crate::guest::append;
 
-/// Collects what is written; a type of its own because a guest copies short pieces in its own way.
+/// A writer that appends to a buffer. It is a separate type so that a guest can use its faster copy for short slices.
 struct Writer<'v>(&'v mut Vec<u8>);
 
 impl Write for Writer<'_> {
@@ -34,18 +34,18 @@ fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A value as JSON, the way documents are written: no blanks, a struct's fields in their order. For
-/// [`Application::migrate`](crate::Application::migrate), which gives bytes.
+/// Serializes a value in the format of stored documents: compact JSON, with a struct's fields in declaration order. Use
+/// it in [`Application::migrate`](crate::Application::migrate), which returns bytes.
 ///
 /// # Errors
-/// The value cannot be written as JSON, such as a map whose keys are not text.
+/// Refuses if the value cannot be serialized as JSON, for example a map with non-string keys.
 pub fn to_json<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Refusal> {
     let mut out = Vec::new();
     encode(value, &mut out)?;
     Ok(out)
 }
 
-/// Replaces `out` by the value as JSON.
+/// Replaces the contents of `out` with the value as JSON.
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), Refusal> {
     out.clear();
     serde_json::to_writer(Writer(out), value).map_err(|error| {
@@ -60,7 +60,8 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8], what: impl FnOnce(
     serde_json::from_slice(bytes).map_err(|error| malformed(&error, what))
 }
 
-/// The same for what a client sent, whose structs must name their fields. Documents may have been stored without.
+/// Like [`decode`], but requires structs to be encoded as objects. This applies only to client payloads, because
+/// documents may have been stored as arrays.
 pub(crate) fn decode_payload<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
     what: impl FnOnce() -> String,
@@ -70,7 +71,7 @@ pub(crate) fn decode_payload<'a, T: Deserialize<'a>>(
     value.map_err(|error| malformed(&error, what))
 }
 
-/// The refusal for what cannot be read.
+/// Returns the refusal for JSON that cannot be deserialized.
 pub(crate) fn malformed(error: &serde_json::Error, what: impl FnOnce() -> String) -> Refusal {
     Refusal::coded("malformed", format!("{} is not what it must be: {error}", what()))
 }

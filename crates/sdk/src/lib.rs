@@ -1,13 +1,15 @@
-//! What authors of applications compile against.
+//! The library for writing Seachange applications.
 //!
-//! An application is a type that implements [`Application`]: given a command and the tables, it says what changes. The
-//! same code runs as a WASM guest (see [`export!`]), linked into a server, and in the author's own unit tests (see
+//! An application is a type that implements [`Application`]: it receives a command, and reads and updates its tables.
+//! The same code can run as a WebAssembly guest (see [`export!`]), linked into a server, or in unit tests (see
 //! [`testing::MemoryHost`]). `docs/tutorial.md` shows how to build and deploy an application.
 //!
-//! This crate never reads a clock, chance, a file or the network, and neither may an application: every node runs the
-//! same commands and must come to the same bytes. Documents, events and replies are written as JSON with fields in the
-//! order of the struct; therefore **no `HashMap` or `HashSet` may stand in anything that is written**, nor be iterated
-//! on the way there: its order differs from process to process. Use `BTreeMap`.
+//! This crate never uses a clock, a random source, files or the network, and an application must not either, because
+//! every node runs the same commands and must produce the same bytes. Documents, events and replies are serialized as
+//! JSON, with struct fields in declaration order. **Never serialize a `HashMap` or `HashSet`**, or iterate over one to
+//! produce output, because its order differs between processes. Use `BTreeMap` instead.
+
+#![warn(missing_docs)]
 
 mod application;
 mod blob;
@@ -26,7 +28,7 @@ mod unknown;
 
 #[cfg(any(target_arch = "wasm32", test))]
 #[doc(hidden)]
-#[allow(unsafe_code)] // The border of the guest: the host's imports, and the allocator.
+#[allow(unsafe_code)] // The host imports and the allocator require unsafe code.
 pub mod guest;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;
@@ -43,11 +45,11 @@ pub use output::{Refusal, Reply};
 pub use scan::{Row, Scan};
 pub use table::Table;
 
-/// Number of the ABI between guest and host that this crate speaks; its imports live in the module `app_1`.
+/// The version of the guest ABI that this crate implements. Its imports are in the module `app_1`.
 pub const ABI_VERSION: i32 = 1;
 
-/// Prints a line as std's macro of that name does; in a module, whose standard output leads nowhere, into the log of the node
-/// (see [`Context::log`]). Write `use sdk::println;`, and every `println!` of that file is this one.
+/// Prints a line, like the standard library's macro. A module has no standard output, so there the line goes to the
+/// node's log (see [`Context::log`]). Add `use sdk::println;` to a file to replace every `println!` in it.
 #[macro_export]
 macro_rules! println {
     () => { $crate::println!("") };
@@ -63,9 +65,10 @@ pub fn print(line: std::fmt::Arguments<'_>) {
     std::println!("{line}");
 }
 
-/// Exports an application from a WASM module: `sdk::export!(Ledger);`, once in the crate.
+/// Exports an application from a WebAssembly module. Invoke it once per crate: `sdk::export!(Ledger);`.
 ///
-/// The argument is a value that can stand in a `static`, such as a unit struct. On other targets the macro gives nothing.
+/// The argument must be a value that can be stored in a `static`, such as a unit struct. On other targets, the macro
+/// has no effect.
 #[macro_export]
 macro_rules! export {
     ($application:expr) => {

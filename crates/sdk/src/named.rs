@@ -1,20 +1,20 @@
-//! Reads values whose fields have names: a format of which an array may stand for a struct, as JSON for serde, fills the
-//! fields by their position, and what was swapped goes unnoticed.
+//! Deserialization that requires structs to have named fields. By default, serde accepts a JSON array for a struct and
+//! fills the fields by position, so swapped values go unnoticed.
 //!
-//! The wrappers below hand everything on, down to the innermost value, except that a struct is not asked to take a sequence.
-//! What serde buffers by itself before it reads it (`untagged` and internally tagged enums) is out of their reach.
+//! These wrappers forward every call, at every depth, except that they reject a sequence for a struct. They cannot
+//! affect data that serde buffers internally, as it does for `untagged` and internally tagged enums.
 
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor};
 
-/// A deserializer, value or access whose structs have names for their fields.
+/// A wrapper for a deserializer, visitor or accessor that requires structs to have named fields.
 pub(crate) struct Named<T>(pub(crate) T);
 
-/// The visitor of a struct.
+/// A wrapper for a struct's visitor that accepts only maps.
 struct Fields<V>(V);
 
-/// Hands a question for a value on, with the visitor in [`Named`].
+/// Forwards `deserialize_*` methods, wrapping the visitor in [`Named`].
 macro_rules! ask {
     ($($question:ident($($name:ident: $type:ty),*);)*) => {
         $(fn $question<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, D::Error> {
@@ -73,7 +73,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Named<D> {
     }
 }
 
-/// Hands plain values on.
+/// Forwards `visit_*` methods for scalar values.
 macro_rules! plain {
     ($($visit:ident($type:ty);)*) => {
         $(fn $visit<E: Error>(self, value: $type) -> Result<V::Value, E> {
@@ -278,7 +278,7 @@ mod tests {
         refused(r#"["LAS","DTW",[],null]"#);
         refused(r#"{"from":"LAS","to":"DTW","legs":[[7,[1,2]]]}"#);
         refused(r#"{"from":"LAS","to":"DTW","cabin":{"First":[3]}}"#);
-        // What is one by its nature stays one.
+        // Tuples and sequences are still accepted as arrays.
         assert_eq!(read(r#"{"Pair":[1,2]}"#), Ok(Cabin::Pair(1, 2)));
         assert_eq!(read(r#""Coach""#), Ok(Cabin::Coach));
         assert_eq!(read(r#"[1,"a",null]"#), Ok((1_u8, "a", None::<u8>)));

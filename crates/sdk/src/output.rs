@@ -4,49 +4,50 @@ use serde::Serialize;
 
 use crate::json;
 
-/// The application's answer to a command or query that it carried out.
+/// The application's response to a successful command or query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply(Vec<u8>);
 
 impl Reply {
-    /// A reply written as JSON; the usual last line of a handler: `Reply::json(&receipt)`.
+    /// Creates a JSON reply. A handler typically ends with `Reply::json(&receipt)`.
     ///
     /// # Errors
-    /// The value cannot be written as JSON.
+    /// Refuses if the value cannot be serialized as JSON.
     pub fn json<T: Serialize + ?Sized>(value: &T) -> Result<Reply, Refusal> {
         json::to_json(value).map(Reply)
     }
 
-    /// The empty reply: done, nothing to tell. Clients of the HTTP API see `null`.
+    /// Creates an empty reply. Clients of the HTTP API receive `null`.
     #[must_use]
     pub fn empty() -> Reply {
         Reply(Vec::new())
     }
 
-    /// A reply of bytes that are the application's own affair.
+    /// Creates a reply from raw bytes in an application-defined format.
     #[must_use]
     pub fn bytes(bytes: Vec<u8>) -> Reply {
         Reply(bytes)
     }
 
-    /// The reply's bytes.
+    /// Returns the reply's bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The reply's bytes.
+    /// Converts the reply into its bytes.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 }
 
-/// The application declines: nothing that the call wrote or emitted takes effect, and the caller is told why.
+/// The application's decision to decline a call. The call's writes and events are discarded, and the caller receives
+/// the reason.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Refusal(Vec<u8>);
 
-/// How [`Refusal::new`] and [`Refusal::coded`] look on the wire.
+/// The wire format of [`Refusal::new`] and [`Refusal::coded`].
 #[derive(Serialize)]
 struct Reason<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,35 +56,35 @@ struct Reason<'a> {
 }
 
 impl Refusal {
-    /// `{"reason":…}`: what is wrong, for people.
+    /// Creates the refusal `{"reason":…}`, with a human-readable message.
     #[must_use]
     pub fn new(reason: impl AsRef<str>) -> Refusal {
         let reason = reason.as_ref();
         Refusal::json(&Reason { code: None, reason })
     }
 
-    /// `{"code":…,"reason":…}`: a stable name for programs beside the text for people.
+    /// Creates the refusal `{"code":…,"reason":…}`, with a stable machine-readable code and a human-readable message.
     #[must_use]
     pub fn coded(code: &str, reason: impl AsRef<str>) -> Refusal {
         let (code, reason) = (Some(code), reason.as_ref());
         Refusal::json(&Reason { code, reason })
     }
 
-    /// A refusal with a body of the application's own.
+    /// Creates a refusal with an application-defined JSON body.
     #[must_use]
     pub fn json<T: Serialize + ?Sized>(value: &T) -> Refusal {
-        // Not by way of `encode`, whose error is a refusal again.
+        // This avoids `encode`, whose error is itself a refusal.
         let body = serde_json::to_vec(value);
         Refusal(body.unwrap_or_else(|_| br#"{"code":"not_json","reason":"the application refused"}"#.to_vec()))
     }
 
-    /// The refusal's bytes.
+    /// Returns the refusal's bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The refusal's bytes.
+    /// Converts the refusal into its bytes.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         self.0

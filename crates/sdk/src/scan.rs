@@ -5,35 +5,35 @@ use serde::de::DeserializeOwned;
 use crate::unknown::UnknownFields;
 use crate::{Host, Refusal, index::row_key, table::decode_row};
 
-/// Bytes of rows that a guest takes from the host at once. A scan goes on page by page, so that its memory does not grow
-/// with the table.
+/// The size of a page of scan results, in bytes. A scan reads one page at a time, so its memory use does not grow with
+/// the table.
 pub(crate) const PAGE_BYTES: usize = 32 << 10;
-/// Rows that the first page asks for. Rows that are asked for but do not fit are read, and paid for, in vain; so the next
-/// page asks for as many as will fit if they are like those before.
+/// The number of rows requested for the first page. Rows that do not fit in the page are still read and charged, so
+/// later requests are sized by the average row so far.
 const FIRST_PAGE_ROWS: usize = 32;
-/// Rows that any page asks for.
+/// The maximum number of rows requested for any page.
 const PAGE_ROWS_MAX: usize = 1024;
 
 /// One row of a scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row<T> {
-    /// Its key.
+    /// The row's key.
     pub key: Vec<u8>,
-    /// Its document.
+    /// The row's document.
     pub document: T,
 }
 
 impl<T> Row<T> {
-    /// The key as text, with U+FFFD for what is not UTF-8.
+    /// Returns the key as a string, replacing invalid UTF-8 with U+FFFD.
     #[must_use]
     pub fn key_text(&self) -> String {
         String::from_utf8_lossy(&self.key).into_owned()
     }
 }
 
-/// A walk over the rows of a table in order of key. Every row costs fuel, some 6,000 units for a document of 75 bytes with
-/// four fields: a call, which has 200 million, walks about 30,000 of them. A larger table is walked in several calls, each
-/// beginning where the one before ended.
+/// A scan of a table's rows in key order. Each row costs fuel: about 6,000 units for a 75-byte document with four
+/// fields. One call has 200 million units, so it can scan about 30,000 such rows. Scan a larger table in several calls,
+/// each starting where the previous one ended.
 #[must_use = "a scan reads nothing before `rows` or `each`"]
 pub struct Scan<'c, T> {
     host: &'c mut dyn Host,
@@ -43,7 +43,7 @@ pub struct Scan<'c, T> {
     end: Option<Vec<u8>>,
     limit: usize,
     reverse: bool,
-    /// Whether the host gives places in an index, which end with the keys.
+    /// Whether the host returns index positions, each of which ends with the row's key.
     indexed: bool,
     documents: PhantomData<fn() -> T>,
 }
@@ -68,41 +68,41 @@ impl<'c, T: DeserializeOwned> Scan<'c, T> {
         self
     }
 
-    /// Begins at this key, included.
+    /// Sets the inclusive lower bound of the keys.
     pub fn start(mut self, key: impl AsRef<[u8]>) -> Self {
         self.start = key.as_ref().to_vec();
         self
     }
 
-    /// Ends before this key.
+    /// Sets the exclusive upper bound of the keys.
     pub fn end(mut self, key: impl AsRef<[u8]>) -> Self {
         self.end = Some(key.as_ref().to_vec());
         self
     }
 
-    /// Only keys that begin so; takes the place of `start` and `end`.
+    /// Selects keys that start with `prefix`. This overrides `start` and `end`.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.start = prefix.as_ref().to_vec();
         self.end = after_prefix(prefix.as_ref());
         self
     }
 
-    /// At most so many rows.
+    /// Limits the number of rows.
     pub fn limit(mut self, rows: usize) -> Self {
         self.limit = rows;
         self
     }
 
-    /// From the last key to the first.
+    /// Scans in descending key order.
     pub fn reverse(mut self) -> Self {
         self.reverse = true;
         self
     }
 
-    /// The rows.
+    /// Returns the matching rows.
     ///
     /// # Errors
-    /// A document is not a `T`.
+    /// Refuses if a document cannot be deserialized as a `T`.
     pub fn rows(self) -> Result<Vec<Row<T>>, Refusal> {
         let mut rows = Vec::new();
         self.each(|key, document| {
@@ -115,10 +115,10 @@ impl<'c, T: DeserializeOwned> Scan<'c, T> {
         Ok(rows)
     }
 
-    /// Shows each row to `visit`, without holding more than one page of them, and gives their number.
+    /// Calls `visit` for each row, holding at most one page of rows in memory. Returns the number of rows.
     ///
     /// # Errors
-    /// A document is not a `T`, or `visit` refuses.
+    /// Refuses if a document cannot be deserialized as a `T`, or if `visit` refuses.
     pub fn each(mut self, mut visit: impl FnMut(&[u8], T) -> Result<(), Refusal>) -> Result<usize, Refusal> {
         let (mut count, mut bytes) = (0, 0);
         let mut last = Vec::new();
@@ -127,7 +127,7 @@ impl<'c, T: DeserializeOwned> Scan<'c, T> {
             let before = count;
             let mut refused = None;
             let (table, indexed, unknown) = (self.table, self.indexed, &mut *self.unknown);
-            // The name of an index begins with its table's.
+            // An index's name has the form `TABLE/INDEX`.
             let of = table.split('/').next().unwrap_or(table);
             let visit_row = &mut |key: &[u8], document: &[u8]| {
                 if refused.is_none() {
@@ -153,7 +153,7 @@ impl<'c, T: DeserializeOwned> Scan<'c, T> {
             if self.reverse {
                 self.end = Some(last.clone());
             } else {
-                // The key right after the last one.
+                // Appending a zero byte gives the smallest key after the last one.
                 self.start.clone_from(&last);
                 self.start.push(0);
             }
@@ -162,7 +162,7 @@ impl<'c, T: DeserializeOwned> Scan<'c, T> {
     }
 }
 
-/// Rows to ask for after so many of so many bytes in all.
+/// Returns the number of rows to request next, given that `count` rows totaling `bytes` have been read.
 fn page_rows(count: usize, bytes: usize) -> usize {
     match count {
         0 => FIRST_PAGE_ROWS,
@@ -170,7 +170,7 @@ fn page_rows(count: usize, bytes: usize) -> usize {
     }
 }
 
-/// The first key after all that begin with `prefix`; none when there is no such key.
+/// Returns the smallest key greater than all keys that start with `prefix`, or `None` if there is no such key.
 fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let keep = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut end = prefix[..=keep].to_vec();

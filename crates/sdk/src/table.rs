@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 use crate::unknown::UnknownFields;
 use crate::{Host, IndexScan, Refusal, Scan, json};
 
-/// One table of the application, with documents of type `T`. A key is up to 1 KiB of any bytes; text is easiest to find
-/// from outside. Rows are kept in order of their keys' bytes.
+/// One of the application's tables, with documents of type `T`. A key is any byte string of up to 1 KiB, although text
+/// keys are the easiest for clients to look up. Rows are ordered by the bytes of their keys.
 pub struct Table<'c, T> {
     pub(crate) host: &'c mut dyn Host,
     pub(crate) scratch: &'c mut Vec<u8>,
@@ -17,30 +17,31 @@ pub struct Table<'c, T> {
 }
 
 impl<T> Table<'_, T> {
-    /// Removes the document under `key`; nothing happens when there is none.
+    /// Deletes the document with `key`, if it exists.
     pub fn delete(&mut self, key: impl AsRef<[u8]>) {
         self.host.delete(self.name, key.as_ref());
     }
 
-    /// Has the document under `key` deleted once the time of the log has come to `at_ms`.
+    /// Makes the document with `key` expire when log time reaches `at_ms`.
     pub fn expire(&mut self, key: impl AsRef<[u8]>, at_ms: u64) {
         self.host
             .put(&expiry_of(self.name), key.as_ref(), at_ms.to_string().as_bytes());
     }
 
-    /// Keeps the document under `key`, which was to expire, until it is deleted.
+    /// Removes the expiry time of the document with `key`, so that it is retained until it is deleted.
     pub fn keep(&mut self, key: impl AsRef<[u8]>) {
         self.host.delete(&expiry_of(self.name), key.as_ref());
     }
 
-    /// Whether there is a document under `key`.
+    /// Returns whether a document with `key` exists.
     pub fn contains(&mut self, key: impl AsRef<[u8]>) -> bool {
         self.host.get(self.name, key.as_ref(), self.scratch)
     }
 }
 
 impl<T> Table<'_, T> {
-    /// Until when the document under `key` is kept, in milliseconds since the Unix epoch; none: until it is deleted.
+    /// Returns the expiry time of the document with `key`, in milliseconds since the Unix epoch, or `None` if it does
+    /// not expire.
     pub fn expires_at(&mut self, key: impl AsRef<[u8]>) -> Option<u64> {
         let found = self.host.get(&expiry_of(self.name), key.as_ref(), self.scratch);
         let at = found.then(|| std::str::from_utf8(self.scratch).ok()).flatten();
@@ -49,10 +50,10 @@ impl<T> Table<'_, T> {
 }
 
 impl<T: DeserializeOwned> Table<'_, T> {
-    /// The document under `key`.
+    /// Returns the document with `key`, if it exists.
     ///
     /// # Errors
-    /// What lies there is not a `T`.
+    /// Refuses if the document cannot be deserialized as a `T`.
     pub fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<T>, Refusal> {
         let key = key.as_ref();
         if !self.host.get(self.name, key, self.scratch) {
@@ -61,23 +62,25 @@ impl<T: DeserializeOwned> Table<'_, T> {
         decode_row(self.unknown, self.name, key, self.scratch).map(Some)
     }
 
-    /// Rows in the order of an index that the manifest declares for this table; all of them, unless the scan is told otherwise.
+    /// Starts a scan in the order of an index that the manifest declares for this table. By default, it covers all
+    /// rows.
     pub fn index(&mut self, name: &str) -> IndexScan<'_, T> {
         IndexScan::new(&mut *self.host, self.unknown, self.name, name)
     }
 
-    /// Rows in order of key; all of them, unless the scan is told otherwise.
+    /// Starts a scan in key order. By default, it covers all rows.
     pub fn scan(&mut self) -> Scan<'_, T> {
         Scan::new(&mut *self.host, self.unknown, self.name)
     }
 }
 
 impl<T: Serialize> Table<'_, T> {
-    /// Writes the document under `key`, over the one that may be there. If the call has read it before as a `T`, fields that
-    /// this does not have stay: another version wrote them. Deleted first, the row has only what is written now.
+    /// Inserts or replaces the document with `key`. If this call has already read the row as a `T`, stored fields that
+    /// `T` does not have are preserved, because another version wrote them. To discard those fields, delete the row
+    /// first.
     ///
     /// # Errors
-    /// The document cannot be written as JSON.
+    /// Refuses if the document cannot be serialized as JSON.
     pub fn put(&mut self, key: impl AsRef<[u8]>, document: &T) -> Result<(), Refusal> {
         let key = key.as_ref();
         json::encode(document, self.scratch)?;
@@ -88,11 +91,11 @@ impl<T: Serialize> Table<'_, T> {
 }
 
 impl<T: Serialize> Table<'_, T> {
-    /// Writes the document under `key`, to be deleted once the time of the log has come to `at_ms` (milliseconds since the Unix epoch).
-    /// Written again with [`Table::put`], it stays.
+    /// Writes the document with `key`, and makes it expire when log time reaches `at_ms` (milliseconds since the Unix
+    /// epoch). A later [`Table::put`] removes the expiry.
     ///
     /// # Errors
-    /// The document cannot be written as JSON.
+    /// Refuses if the document cannot be serialized as JSON.
     pub fn put_until(&mut self, key: impl AsRef<[u8]>, document: &T, at_ms: u64) -> Result<(), Refusal> {
         let key = key.as_ref();
         self.put(key, document)?;
@@ -101,7 +104,7 @@ impl<T: Serialize> Table<'_, T> {
     }
 }
 
-/// The name under which the host keeps how long the rows of a table are.
+/// Returns the name of the virtual table that contains the expiry times of `table`'s rows.
 pub(crate) fn expiry_of(table: &str) -> String {
     format!("/until/{table}")
 }

@@ -1,4 +1,4 @@
-//! A host in memory, for the unit tests of applications.
+//! An in-memory host for unit tests of applications.
 
 mod indexes;
 
@@ -19,7 +19,7 @@ use indexes::{Index, is_within};
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// An event as it was emitted.
+/// An emitted event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Emitted {
     /// The stream's name.
@@ -30,8 +30,8 @@ pub struct Emitted {
     pub value: Vec<u8>,
 }
 
-/// Tables and streams in memory, with the calls that a node makes. As on a node, a call that is refused or panics leaves
-/// nothing behind, each command has its own index, and a query that writes is an error.
+/// An in-memory host with tables and streams, which calls an application as a node does. As on a node, a call that is
+/// refused or panics has no effect, each command has its own index, and writing in a query is an error.
 ///
 /// ```
 /// use sdk::{Application, Command, Context, Refusal, Reply, testing::MemoryHost};
@@ -54,7 +54,7 @@ pub struct Emitted {
 /// ```
 ///
 /// # Panics
-/// All its calls panic, with a message, where a node would end the call in a trap for misuse.
+/// A call panics with an explanatory message wherever a node would trap it for misuse.
 #[derive(Debug, Clone)]
 pub struct MemoryHost {
     tables: BTreeMap<String, Rows>,
@@ -68,7 +68,7 @@ pub struct MemoryHost {
 }
 
 impl MemoryHost {
-    /// A host with those tables and streams, all empty.
+    /// Creates a host with the given empty tables and streams.
     #[must_use]
     pub fn new(tables: &[&str], streams: &[&str]) -> Self {
         let names = tables.iter().map(|name| (*name).to_owned());
@@ -86,7 +86,7 @@ impl MemoryHost {
         }
     }
 
-    /// With an index of a table over these fields, as the manifest declares it: names, or JSON pointers.
+    /// Adds an index on `fields` of a table. As in the manifest, each field is a name or a JSON pointer.
     #[must_use]
     pub fn with_index(mut self, table: &str, name: &str, fields: &[&str], unique: bool) -> Self {
         let pointer = |field: &&str| match field.starts_with('/') {
@@ -101,10 +101,10 @@ impl MemoryHost {
         self
     }
 
-    /// With something in `[config]` of the manifest.
+    /// Sets a value in the manifest's `[config]` section.
     ///
     /// # Panics
-    /// It cannot be written as JSON.
+    /// Panics if the value cannot be serialized as JSON.
     #[must_use]
     pub fn with_config(mut self, name: &str, value: &(impl Serialize + ?Sized)) -> Self {
         let value = serde_json::to_vec(value).expect("the configuration is written as JSON");
@@ -118,7 +118,7 @@ impl MemoryHost {
         self.with_config(&[VERSION_PREFIX, command].concat(), &version)
     }
 
-    /// Has the next commands be sent by somebody; none: by whoever shows no credentials.
+    /// Sets the caller of subsequent commands. `None` means a client without credentials.
     pub fn set_caller(&mut self, caller: Option<&Caller>) {
         let rows = self.rows_mut(CALLER);
         rows.clear();
@@ -132,10 +132,10 @@ impl MemoryHost {
         self.time_ms = time_ms;
     }
 
-    /// Runs version 1 of a command with a payload of JSON. A refusal's body is the error.
+    /// Runs version 1 of a command with a JSON payload, and returns the reply.
     ///
     /// # Errors
-    /// The application declined.
+    /// Returns the body of the refusal if the application declines.
     pub fn apply(
         &mut self,
         application: &dyn Application,
@@ -164,10 +164,10 @@ impl MemoryHost {
             .map_err(|refusal| value_of(refusal.as_bytes()))
     }
 
-    /// Runs a command.
+    /// Runs a command with a raw payload, and returns the reply's bytes.
     ///
     /// # Errors
-    /// The application declined.
+    /// Returns the refusal if the application declines.
     pub fn apply_command(&mut self, application: &dyn Application, command: Command<'_>) -> Result<Vec<u8>, Refusal> {
         self.run(application, command, self.time_ms)
     }
@@ -180,7 +180,7 @@ impl MemoryHost {
         expired_ms: u64,
     ) -> Result<Vec<u8>, Refusal> {
         self.index += 1;
-        // On a copy, which is thrown away when the call is refused or panics.
+        // Run on a copy, which is discarded if the call is refused or panics.
         let mut attempt = self.clone();
         attempt.end_rows(expired_ms);
         attempt.random = attempt.index;
@@ -192,8 +192,7 @@ impl MemoryHost {
         Ok(reply.into_bytes())
     }
 
-    /// Runs the commands that the application has given itself for now or before, in the order of their times, and gives how each ended;
-    /// rows whose time has come are deleted.
+    /// Runs all timers that are due, in time order, and returns their results. Also deletes expired rows.
     pub fn run_timers(&mut self, application: &dyn Application) -> Vec<Result<Value, Value>> {
         let mut due: Vec<(u64, Vec<u8>, Value)> = Vec::new();
         for (key, timer) in &self.tables[TIMERS] {
@@ -209,7 +208,7 @@ impl MemoryHost {
             // As on a node, a timer sees the rows that expire at or after its time.
             let expired_ms = at.saturating_sub(1);
             self.end_rows(expired_ms);
-            // One before it may have called it off, or put it off.
+            // An earlier timer may have cancelled or rescheduled this one.
             let is_there = self.tables[TIMERS].get(&key).is_some_and(|row| value_of(row) == timer);
             if is_there {
                 self.rows_mut(TIMERS).remove(&key);
@@ -227,7 +226,7 @@ impl MemoryHost {
         ended
     }
 
-    /// Deletes the rows that were to be kept up to that time, or an earlier one.
+    /// Deletes the rows that expire at or before `time_ms`.
     fn end_rows(&mut self, time_ms: u64) {
         let names: Vec<String> = self.tables.keys().cloned().collect();
         for name in names {
@@ -240,17 +239,17 @@ impl MemoryHost {
         }
     }
 
-    /// A row that is written anew is kept until it is said otherwise.
+    /// Removes a row's expiry time. Every write or deletion of a row does this.
     fn keep_row(&mut self, table: &str, key: &[u8]) {
         if let Some(ends) = self.tables.get_mut(&expiry_of(table)) {
             ends.remove(key);
         }
     }
 
-    /// Asks a query, with a payload of JSON. A refusal's body is the error.
+    /// Runs a query with a JSON payload, and returns the reply.
     ///
     /// # Errors
-    /// The application declined.
+    /// Returns the body of the refusal if the application declines.
     pub fn query(
         &mut self,
         application: &dyn Application,
@@ -271,10 +270,11 @@ impl MemoryHost {
             .map_err(|refusal| value_of(refusal.as_bytes()))
     }
 
-    /// Brings every row of a table from one shape into another, as the switch to a version or back does row by row.
+    /// Converts every row of a table from one shape to another. A node does the same, row by row, after an upgrade or a
+    /// revert.
     ///
     /// # Errors
-    /// The application declined for one of them; no row is changed then.
+    /// Returns the refusal if the application declines any row. No row is changed in that case.
     pub fn migrate_table(
         &mut self,
         application: &dyn Application,
@@ -299,7 +299,7 @@ impl MemoryHost {
         Ok(())
     }
 
-    /// The document under a key, if there is one and it is a `T`.
+    /// Returns the document with `key`, if it exists and can be deserialized as a `T`.
     #[must_use]
     pub fn document<T: DeserializeOwned>(&self, table: &str, key: impl AsRef<[u8]>) -> Option<T> {
         let document = self.tables.get(table)?.get(key.as_ref())?;
@@ -308,7 +308,7 @@ impl MemoryHost {
             .filter(|_| !self.is_expired(table, key.as_ref()))
     }
 
-    /// All rows of a table as text, in order of key.
+    /// Returns the keys and documents of a table as strings, in key order.
     #[must_use]
     pub fn rows(&self, table: &str) -> Vec<(String, String)> {
         let text = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).into_owned();
@@ -323,7 +323,7 @@ impl MemoryHost {
             .is_some_and(|at| at <= self.time_ms)
     }
 
-    /// All events so far, in their order.
+    /// Returns all events emitted so far, in order.
     #[must_use]
     pub fn events(&self) -> &[Emitted] {
         &self.events
@@ -377,7 +377,7 @@ impl Host for MemoryHost {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) {
-        // A scan may give fewer than it was asked for: seven at most, so that tests see what comes of it.
+        // A scan may return fewer rows than requested. Returning at most seven makes tests exercise paging.
         let limit = usize::try_from(limit).map_or(7, |limit| limit.min(7));
         if let Some(index) = self.indexes.iter().find(|index| index.name == table) {
             let nothing = Rows::new();

@@ -21,16 +21,16 @@ struct Timer<'t, T: ?Sized> {
 }
 
 impl Context<'_> {
-    /// Schedules one of the application's commands, with a JSON payload, for log time `at_ms` (milliseconds since the Unix
-    /// epoch). A time in the past means immediately. The timer replaces any other timer with the same key.
+    /// Schedules one of the application's commands, with a JSON payload, for log time `at_ms` (milliseconds since the
+    /// Unix epoch). A time in the past means immediately. The timer replaces any other timer with the same key.
     ///
     /// The command is applied at most once. If it fails it is retried, and if the application refuses it the refusal is
     /// final. The timer records the highest payload version that the manifest lists for the command.
     ///
-    /// Below level 3 of the cluster, the payload version is 1 and a failed command is not retried.
+    /// Below cluster level 3, the payload version is 1 and a failed command is not retried.
     ///
     /// # Errors
-    /// The payload cannot be written as JSON.
+    /// Refuses if the payload cannot be serialized as JSON.
     pub fn schedule<T: Serialize + ?Sized>(
         &mut self,
         key: impl AsRef<[u8]>,
@@ -52,7 +52,7 @@ impl Context<'_> {
     /// Schedules a command like [`Context::schedule`], with an explicit payload version. This also works at level 2.
     ///
     /// # Errors
-    /// The payload cannot be written as JSON.
+    /// Refuses if the payload cannot be serialized as JSON.
     pub fn schedule_version<T: Serialize + ?Sized>(
         &mut self,
         key: impl AsRef<[u8]>,

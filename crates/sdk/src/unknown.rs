@@ -1,8 +1,10 @@
-//! Fields of rows that the type which reads them does not have, because another version wrote them. They come back into the document
-//! when the row is written again as that type, so a version that was returned to loses nothing of what the newer one wrote.
+//! Preservation of unknown fields: fields that another version wrote, and that the type reading the row does not have.
+//! They are merged back when the same type writes the row, so after a revert the old version does not lose data that
+//! the newer one wrote.
 //!
-//! Reading only notes which rows have such fields. What they hold is looked up in the row itself when it is written, which few commands
-//! come to. Only fields of the document itself count: an object within it may have been put in the place of another one.
+//! A read records only which rows have such fields. Their values are fetched from the stored row on a write, which few
+//! commands need. Only top-level fields are preserved, because a nested object may have been replaced by a different
+//! one.
 
 use std::any::type_name;
 use std::borrow::Cow;
@@ -18,16 +20,17 @@ use crate::{Host, json};
 /// The names of a struct's fields, with their aliases.
 type Names = &'static [&'static str];
 
-/// Rows that one call has read and that have more than it knows: a hash of each with the type that read it, and what that knows.
+/// The rows with unknown fields that the current call has read. Each is keyed by a hash of the row and the type that
+/// read it, and maps to that type's field names.
 #[derive(Debug, Default)]
 pub(crate) struct UnknownFields {
     rows: BTreeMap<u64, Names>,
-    /// Nothing will be written.
+    /// Whether the call cannot write, so that nothing needs to be tracked.
     pub(crate) reads_only: bool,
 }
 
 impl UnknownFields {
-    /// Reads a row, and notes whether `T` lacks some of its fields.
+    /// Deserializes a row, and records whether it has fields that `T` does not.
     pub(crate) fn read<T: DeserializeOwned>(
         &mut self,
         table: &str,
@@ -44,7 +47,7 @@ impl UnknownFields {
         Ok(value)
     }
 
-    /// Puts into a document what its row has beside it.
+    /// Adds the stored row's unknown fields to `document`, if the row was read as a `T`.
     pub(crate) fn complete<T>(&self, host: &mut dyn Host, table: &str, key: &[u8], document: &mut Vec<u8>) {
         if !self.rows.is_empty()
             && let Some(known) = self.rows.get(&hash(table, key, type_name::<T>()))
@@ -79,13 +82,13 @@ fn add(host: &mut dyn Host, (table, key): (&str, &[u8]), known: Names, document:
         more.push(b':');
         more.extend(value.get().as_bytes());
     }
-    // Before the brace at its end: documents are written without blanks.
+    // Insert before the closing brace. It is the last byte, because documents are compact JSON.
     document.truncate(document.len().saturating_sub(1));
     document.extend(more);
     document.push(b'}');
 }
 
-/// FNV-1a. Two rows with one hash would only mean that one more keeps its fields.
+/// Computes an FNV-1a hash. A collision only causes one additional row to keep its unknown fields.
 fn hash(table: &str, key: &[u8], document: &str) -> u64 {
     let parts = [table.as_bytes(), key, document.as_bytes()];
     let bytes = parts.into_iter().flat_map(|part| part.iter().copied().chain([0xff]));
@@ -94,21 +97,21 @@ fn hash(table: &str, key: &[u8], document: &str) -> u64 {
     })
 }
 
-/// What a struct has to say of the object that it was read from.
+/// The observations made while deserializing a struct.
 #[derive(Default)]
 struct Seen {
     names: Cell<Names>,
-    /// Whether there was a field of another name.
+    /// Whether the object had a field that the struct ignored.
     passed_by: Cell<bool>,
 }
 
-/// A document that is read, or the value of one of its fields.
+/// A deserializer wrapper for a whole document if `WHOLE` is true, and otherwise for the value of one of its fields.
 struct Watched<'s, D, const WHOLE: bool>(D, &'s Seen);
 
-/// The visitor of a struct, its entries, and what takes the value of one.
+/// A wrapper for a struct's visitor, its map accessor, or the seed of one field's value.
 struct Fields<'s, V>(V, &'s Seen);
 
-/// Hands a question for a value on.
+/// Forwards `deserialize_*` methods unchanged.
 macro_rules! ask {
     ($($question:ident($($name:ident: $type:ty),*);)*) => {
         $(fn $question<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, D::Error> {
@@ -219,7 +222,7 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Fields<'_, S> {
     }
 }
 
-/// The members of an object, in their order.
+/// The members of an object, in order.
 struct Members<'d>(Vec<(Cow<'d, str>, &'d RawValue)>);
 
 impl<'de> serde::Deserialize<'de> for Members<'de> {
@@ -293,7 +296,7 @@ mod tests {
             let mut accounts = context.table::<Account>("accounts");
             let mut account = accounts.get("1").expect("read").expect("there");
             pay(&mut account);
-            // The second of two writes keeps it too.
+            // A second write also preserves the fields.
             accounts.put("1", &account).expect("written");
             accounts.put("1", &account).expect("written");
         });
@@ -328,7 +331,7 @@ mod tests {
             owners.put("1", &owner).expect("written");
         });
         assert_eq!(deleted, r#"{"owner":"Ada"}"#);
-        // A type that knows more of the row than the one that read it says itself what is left of that, and it stays so.
+        // If a different type writes the row than the one that read it, no fields are carried over.
         let other = after(|context| {
             context.table::<Owner>("accounts").get("1").expect("read");
             let account = Account {

@@ -1,4 +1,4 @@
-//! What applications see through a context.
+//! The behavior of `Context` as applications see it.
 
 use sdk::testing::MemoryHost;
 use sdk::{Application, Command, Context, Migration, Query, Refusal, Reply};
@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 type Run<'f> = dyn Fn(&mut Context<'_>) -> Result<Reply, Refusal> + Send + Sync + 'f;
 
-/// An application of one closure.
+/// An application that runs one closure for every command and query.
 struct Only<'f>(Box<Run<'f>>);
 
 impl Application for Only<'_> {
@@ -24,7 +24,7 @@ fn only(run: impl Fn(&mut Context<'_>) -> Result<Reply, Refusal> + Send + Sync +
     Only(Box::new(run))
 }
 
-/// A host with the rows 000 to 019, each holding its number.
+/// Returns a host with the rows 000 to 019, each containing its number.
 fn host() -> MemoryHost {
     let mut host = MemoryHost::new(&["numbers"], &["numbers.events"]);
     let fill = only(|context| {
@@ -174,7 +174,7 @@ struct Person {
     age: Option<u8>,
 }
 
-/// People under their numbers, with an index by age and name, and one that no two may share a name in.
+/// Returns a host with a table of people, an index on age and name, and a unique index on name.
 fn people() -> MemoryHost {
     let host = MemoryHost::new(&["people"], &[]);
     let host = host.with_index("people", "age", &["age", "/name"], false);

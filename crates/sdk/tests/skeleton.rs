@@ -1,5 +1,5 @@
-//! The skeleton that `seachange app new` writes, compiled as it stands (its placeholders are within texts), with its own
-//! tests.
+//! Compiles the skeleton that `seachange app new` generates, and runs its tests. It compiles unmodified because its
+//! placeholders are inside strings.
 
 #[path = "../../seachange/templates/application/src/lib.rs"]
 mod skeleton;

@@ -1,9 +1,11 @@
-//! Apply alone: session, one get, one put, one event, digest and stream, for entries of 256 commands.
+//! Benchmarks apply in isolation, with entries of 256 commands. Each command includes the session check, one get, one
+//! put, one event, the digest update and the stream append.
 //!
-//! `cargo bench -p seachange --bench apply`. The WASM application is apps/counter-wat; the native one does the same.
+//! Run it with `cargo bench -p seachange --bench apply`. The WASM application is apps/counter-wat, and the native one
+//! is equivalent.
 //!
 //! With the argument `timers`, measures the rate of timers on a cluster instead: see [`timer_rate`].
-#![allow(missing_docs, clippy::disallowed_methods)] // a program of its own, on real files
+#![allow(missing_docs, clippy::disallowed_methods)] // a standalone program that uses real files
 
 mod fixtures;
 mod timer_rate;
@@ -18,14 +20,14 @@ use fixtures::node::{COMMANDS, Node, Runs};
 use fixtures::world;
 use store::state::{FjallBackend, FjallOptions};
 
-/// Counters over which commands are spread.
+/// The number of counters over which the commands are spread.
 const KEYS: u64 = 100_000;
 
 fn main() {
     if std::env::args().any(|argument| argument == "timers") {
         return timer_rate::run().expect("the benchmark completes");
     }
-    // As on a node's worker: a guest that finds too little native stack gets one of its own for each call.
+    // Use a large stack, as a node's worker does. With too little native stack, each guest call would allocate its own.
     let worker = std::thread::Builder::new().stack_size(64 << 20).spawn(divan::main);
     worker.expect("a thread").join().expect("measured");
 }

@@ -1,9 +1,9 @@
-//! Fixed work on the way of a command, of which `cargo xtask counts` counts the instructions.
+//! Fixed workloads on the command path, whose instructions `cargo xtask counts` counts.
 //!
-//! `counts` lists the workloads and how many operations each does; `counts NAME` does one of them, under valgrind. All
-//! of it runs on one thread, over the store that keeps rows in memory (the other one has threads of its own) and without
-//! chance, so that the same program takes the same instructions each time, however busy the machine is.
-#![allow(missing_docs, clippy::disallowed_methods)] // a program of its own, on real files
+//! `counts` lists the workloads and their numbers of operations. `counts NAME` runs one workload, under valgrind.
+//! Everything runs on one thread, without randomness, and with the in-memory store (the disk store has its own
+//! threads). The instruction count is therefore reproducible, regardless of the machine's load.
+#![allow(missing_docs, clippy::disallowed_methods)] // a standalone program that uses real files
 
 mod fixtures;
 
@@ -19,12 +19,12 @@ use machine::codec::Codec;
 use machine::{Entry, StateRead};
 use store::state::{MemoryBackend, State, StateOptions};
 
-/// Work that is done twice: once to warm up, once to be counted.
+/// One round of a workload. It runs twice: once to warm up, and once to be counted.
 type Round<'a> = Box<dyn FnMut() + 'a>;
 
 struct Workload {
     name: &'static str,
-    /// Operations of one round.
+    /// The number of operations in one round.
     operations: u64,
     prepare: for<'a> fn(&'a World, &Path) -> Round<'a>,
 }
@@ -33,7 +33,7 @@ const RECORDS: u64 = 16;
 const APPENDS: u64 = 64;
 const ROWS: u64 = 4096;
 const ENTRIES: u64 = 16;
-/// Few enough that the second round finds nearly all of them.
+/// Small enough that nearly every key already exists in the second round.
 const KEYS: u64 = 1000;
 
 const WORKLOADS: [Workload; 16] = [
@@ -64,7 +64,7 @@ const fn workload(name: &'static str, operations: u64, prepare: for<'a> fn(&'a W
 }
 
 fn main() {
-    // Cargo adds flags of its own.
+    // Skip the flags that Cargo adds.
     let Some(name) = std::env::args().skip(1).find(|argument| !argument.starts_with('-')) else {
         for workload in &WORKLOADS {
             println!("{} {}", workload.name, workload.operations);
@@ -73,7 +73,7 @@ fn main() {
     };
     let workload = WORKLOADS.iter().find(|workload| workload.name == name);
     let workload = workload.expect("the name of a workload");
-    // As on a node's worker: a guest that finds too little native stack gets one of its own for each call.
+    // Use a large stack, as a node's worker does. With too little native stack, each guest call would allocate its own.
     let worker = std::thread::Builder::new()
         .stack_size(144 << 20)
         .spawn(|| work(workload));
@@ -88,11 +88,11 @@ fn work(workload: &Workload) {
     instructions_counted(&mut round);
 }
 
-/// Valgrind counts while this runs, and knows it by its name.
+/// Runs the counted round. Valgrind finds this function by its name, and counts only while it runs.
 #[inline(never)]
 fn instructions_counted(round: &mut Round<'_>) {
     round();
-    // With nothing behind it the call would be a jump, and this function already left.
+    // Prevents a tail call, which would leave this function before the round runs.
     black_box(());
 }
 
@@ -122,7 +122,7 @@ fn entry_read<'a>(_: &'a World, _: &Path) -> Round<'a> {
     })
 }
 
-/// Until they are durable; waiting for the disk takes no instructions.
+/// Appends records and waits until they are durable. Waiting for the disk executes no instructions.
 fn log_append<'a>(world: &'a World, directory: &Path) -> Round<'a> {
     let log = log::open(&world.environment, &directory.join("log"));
     let mut next = 1;
@@ -139,12 +139,14 @@ fn apply_native<'a>(world: &'a World, directory: &Path) -> Round<'a> {
 }
 
 fn apply_wasm<'a>(world: &'a World, directory: &Path) -> Round<'a> {
-    // An entry's own and that of the conversions; valgrind gives a process less than 64 GiB of address space.
+    // Reserve instances only for an entry and for conversions, because valgrind gives a process less than 64 GiB of
+    // address space.
     host::reserve_instances(4);
     apply(world, directory, Runs::Wasm)
 }
 
-/// What an index costs a write, kept by the host, and by the application.
+/// The baseline for the next two workloads, which measure the write cost of an index that the host or the application
+/// maintains.
 fn apply_unindexed<'a>(world: &'a World, directory: &Path) -> Round<'a> {
     apply(world, directory, Runs::Unindexed)
 }
@@ -170,7 +172,7 @@ fn apply<'a>(world: &'a World, directory: &Path, runs: Runs) -> Round<'a> {
     })
 }
 
-/// Rows that were read before.
+/// Reads rows that have been read before.
 fn state_get<'a>(_: &'a World, _: &Path) -> Round<'a> {
     let state = state::filled(Arc::new(MemoryBackend::default()), ROWS, usize::MAX);
     Box::new(move || {
@@ -180,10 +182,10 @@ fn state_get<'a>(_: &'a World, _: &Path) -> Round<'a> {
     })
 }
 
-/// Rows that were written since the last checkpoint.
+/// Replaces rows that were written since the last checkpoint.
 fn state_replace<'a>(_: &'a World, _: &Path) -> Round<'a> {
     let mut state = state::filled(Arc::new(MemoryBackend::default()), ROWS, usize::MAX);
-    // The hash is apply's affair, and any will do here.
+    // Apply computes the hash, so any value will do here.
     let (_, hash) = state::hashed(0);
     Box::new(move || {
         for number in 0..ROWS {
@@ -193,7 +195,7 @@ fn state_replace<'a>(_: &'a World, _: &Path) -> Round<'a> {
     })
 }
 
-/// Rows of which every other one was written since the last checkpoint.
+/// Scans a table in which every second row was written since the last checkpoint.
 fn state_scan<'a>(_: &'a World, _: &Path) -> Round<'a> {
     let mut state = state::filled(Arc::new(MemoryBackend::default()), ROWS, usize::MAX);
     for number in (0..ROWS).step_by(2) {
@@ -211,7 +213,8 @@ fn state_scan<'a>(_: &'a World, _: &Path) -> Round<'a> {
     })
 }
 
-/// The first row is found and removed, and one written at the end: those that were removed gather in front of it.
+/// Uses a table as a queue: finds and deletes the first row, and appends one. Deleted rows accumulate before the first
+/// live row.
 fn state_first<'a>(_: &'a World, _: &Path) -> Round<'a> {
     let mut state = State::open(Arc::new(MemoryBackend::default()), StateOptions::default());
     let mut next: u64 = 0;
@@ -248,7 +251,7 @@ fn stream_read<'a>(world: &'a World, directory: &Path) -> Round<'a> {
     }
     let reader = streams.reader();
     Box::new(move || {
-        // Without it the streams would be closed to their reader.
+        // Keep the streams alive, because dropping them would close the reader.
         black_box(&streams);
         streams::read_events(&reader, ENTRIES * streams::EVENTS);
     })

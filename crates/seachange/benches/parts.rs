@@ -1,9 +1,9 @@
-//! The parts of a command's way, each alone: wire, entry codec, log, state, streams.
+//! Benchmarks each stage of the command path in isolation: wire protocol, entry codec, log, state and streams.
 //!
-//! `cargo bench -p seachange --bench parts`; a name narrows it down, such as `--bench parts -- log`. Payloads,
-//! documents and events have 256 bytes. Files lie under the system's directory for temporary ones: `TMPDIR` names
-//! another disk.
-#![allow(missing_docs, clippy::disallowed_methods)] // a program of its own, on real files
+//! Run it with `cargo bench -p seachange --bench parts`. A name selects a subset, as in `--bench parts -- log`.
+//! Payloads, documents and events have 256 bytes. Files are written to the system's temporary directory; set `TMPDIR`
+//! to use another disk.
+#![allow(missing_docs, clippy::disallowed_methods)] // a standalone program that uses real files
 
 mod fixtures;
 
@@ -11,7 +11,7 @@ fn main() {
     divan::main();
 }
 
-/// A command's frame, from a client to a node.
+/// Command frames, as a client sends them to a node.
 mod wire {
     use bytes::BytesMut;
     use divan::Bencher;
@@ -65,10 +65,10 @@ mod log {
 
     use crate::fixtures::{log, world};
 
-    /// Records of one append where a log is filled.
+    /// The number of records per append while a log is filled.
     const FILL: u64 = 10_000;
 
-    /// Until it is durable.
+    /// Appends records and waits until they are durable.
     #[divan::bench(args = [1, 16, 256])]
     fn append_and_sync(bencher: Bencher<'_, '_>, count: u64) {
         let world = world::threads();
@@ -85,7 +85,7 @@ mod log {
             .bench_local_values(|records| log::append(&world.runtime, &log, records));
     }
 
-    /// A log of so many records, as a node finds it at its start.
+    /// Reopens a log of `count` records, as a node does at startup.
     #[divan::bench(args = [100_000, 1_000_000], sample_count = 3, sample_size = 1)]
     fn open_again(bencher: Bencher<'_, '_>, count: u64) {
         let world = world::threads();
@@ -104,7 +104,7 @@ mod log {
     }
 }
 
-/// 100,000 rows.
+/// A state with 100,000 rows.
 mod state {
     use std::hint::black_box;
     use std::sync::Arc;
@@ -118,12 +118,12 @@ mod state {
     use crate::fixtures::state::{self, TABLE, hashed, key, row};
 
     const ROWS: u64 = 100_000;
-    /// Rows of one sample.
+    /// The number of rows in one sample.
     const STEP: u64 = 1000;
-    /// Bytes that hold all of them.
+    /// A cache size, in bytes, that holds all rows.
     const ALL: usize = 256 << 20;
 
-    /// All rows in the store, and none in memory beside the store's own blocks.
+    /// Returns a state with all rows in the store, and none in memory except in the store's own block cache.
     fn filled(cache_bytes: usize) -> (TempDir, State) {
         let directory = tempfile::tempdir().expect("a directory");
         let backend = FjallBackend::open(&directory.path().join("state"), FjallOptions::default()).expect("a store");
@@ -131,7 +131,7 @@ mod state {
         (directory, state)
     }
 
-    /// Each row was read before and is in memory.
+    /// Returns a state in which every row has been read and is cached.
     fn warm() -> (TempDir, State) {
         let (directory, state) = filled(ALL);
         for number in 0..ROWS {
@@ -174,7 +174,8 @@ mod state {
         });
     }
 
-    /// The first row of a scan, where all rows were written since the last one and lie in memory: whoever applies waits.
+    /// Measures the time to the first row of a scan, when all rows were written since the previous scan and are still
+    /// in memory. This delays apply.
     #[divan::bench(sample_count = 10, sample_size = 1)]
     fn first_scan(bencher: Bencher<'_, '_>) {
         let scattered = |number: u64| key(number * 7919 % ROWS);
@@ -191,7 +192,7 @@ mod state {
         });
     }
 
-    /// From what was written to what is durable, all rows.
+    /// Writes all rows and makes them durable.
     #[divan::bench(sample_count = 10, sample_size = 1)]
     fn checkpoint(bencher: Bencher<'_, '_>) {
         let (_directory, mut state) = filled(ALL);
@@ -211,7 +212,7 @@ mod streams {
 
     const ENTRIES: u64 = 400;
 
-    /// The events of one entry.
+    /// Appends the events of one entry.
     #[divan::bench]
     fn append(bencher: Bencher<'_, '_>) {
         let world = world::threads();
@@ -232,7 +233,7 @@ mod streams {
         read(bencher, streams::read_batches);
     }
 
-    /// A stream of 100,000 events from its start.
+    /// Reads a stream of about 100,000 events from its start.
     fn read(bencher: Bencher<'_, '_>, read: fn(&StreamReader, u64)) {
         let world = world::threads();
         let directory = tempfile::tempdir().expect("a directory");

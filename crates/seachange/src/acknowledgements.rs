@@ -1,36 +1,36 @@
-//! When commands were acknowledged, over all clients: counts, and how long nothing was.
+//! Records when commands were acknowledged, across all clients, to compute counts and the longest gap.
 
 use std::time::Duration;
 
 use environment::Moment;
 use parking_lot::Mutex;
 
-/// The moments of all acknowledgements, shared by the clients of a load.
+/// The times of all acknowledgements, shared by the clients of a load generator.
 #[derive(Debug, Default)]
 pub struct Acknowledgements(Mutex<Vec<Moment>>);
 
-/// A stretch of time, both ends included.
+/// A time interval that includes both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
-    /// Its start.
+    /// The start of the interval.
     pub from: Moment,
-    /// Its end.
+    /// The end of the interval.
     pub to: Moment,
 }
 
 impl Acknowledgements {
-    /// One came, now.
+    /// Records one acknowledgement.
     pub fn record(&self, now: Moment) {
         self.0.lock().push(now);
     }
 
-    /// How many came so far.
+    /// Returns the total number of acknowledgements.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.lock().len()
     }
 
-    /// How many came in a window.
+    /// Returns the number of acknowledgements in a window.
     #[must_use]
     pub fn count_in(&self, window: Window) -> usize {
         let moments = self.0.lock();
@@ -40,8 +40,8 @@ impl Acknowledgements {
             .count()
     }
 
-    /// The longest time within the window in which none came. What lies outside does not count, so a window without
-    /// any gives its whole length.
+    /// Returns the longest interval without an acknowledgement within the window. Acknowledgements outside the window
+    /// are ignored, so an empty window returns its full length.
     #[must_use]
     pub fn longest_gap(&self, window: Window) -> Duration {
         let mut inside: Vec<Moment> = {
@@ -52,7 +52,7 @@ impl Acknowledgements {
                 .filter(|at| (window.from..=window.to).contains(at))
                 .collect()
         };
-        // Clients note their moments each by itself, so two may stand in the wrong order.
+        // Clients record their times independently, so the times may be out of order.
         inside.sort_unstable();
         inside.insert(0, window.from);
         inside.push(window.to);

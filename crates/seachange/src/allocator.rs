@@ -1,16 +1,18 @@
-//! How the system's allocator is told to behave.
+//! Configuration of the system allocator.
 
-/// Lets what is freed be merged with its neighbours at once. To be called before the first thread is started.
+/// Disables glibc's fastbins, so that freed blocks are coalesced immediately. Call it before the first thread starts.
 ///
-/// glibc gathers small pieces of memory unmerged, and merges all of them within one later allocation. When a thread gives
-/// back the rows of a large checkpoint, that one was the applier's, and took it up to 400 ms with a million rows.
+/// By default, glibc leaves small freed blocks uncoalesced, and consolidates all of them during one later allocation.
+/// After another thread frees the rows of a large checkpoint, that allocation can be the applier's, which then stalls
+/// for up to 400 ms with a million rows.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)] // The allocator has no other interface.
 pub fn tune() {
-    // SAFETY: it sets a number of the allocator's own, and there is one thread. It cannot fail for 0, mallopt(3).
+    // SAFETY: The call only sets an allocator parameter, and the process has a single thread. According to mallopt(3),
+    // it cannot fail for the value 0.
     unsafe { libc::mallopt(libc::M_MXFAST, 0) };
 }
 
-/// Other allocators are left as they are.
+/// Does nothing. Other allocators need no tuning.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn tune() {}

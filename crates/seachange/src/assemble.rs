@@ -1,4 +1,4 @@
-//! Puts one node together: its parts, over an environment. The simulator calls this very function.
+//! Builds a node from its components, on a given environment. The simulator uses the same function.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,38 +18,38 @@ use store::streams::StreamOptions;
 use crate::config::{Address, Config};
 use crate::{owner, package, watched};
 
-/// How long running requests may take to end when the node is stopped.
+/// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
 
-/// Why a node did not start. Each says what, why, and what to do.
+/// An error that prevented a node from starting. Each message gives the cause and a remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It cannot listen where it should.
+    /// The node cannot listen on a configured address.
     #[error("cannot listen on {address} (--{flag}): {error}; is another process using the port?")]
     Listen {
-        /// Which setting.
+        /// The flag that configures the address.
         flag: &'static str,
-        /// The address.
+        /// The address that could not be bound.
         address: Address,
-        /// What the system says.
+        /// The operating system's error.
         error: std::io::Error,
     },
-    /// It cannot speak TLS with the files that are named.
+    /// The configured TLS files are unusable.
     #[error("the node cannot speak TLS: {0}; seachange cert show FILE says what a file holds")]
     Tls(credentials::Error),
-    /// It cannot check tokens of the identity provider.
+    /// The node cannot verify tokens from the identity provider.
     #[error("JWTs cannot be checked: {0}")]
     Jwt(credentials::Error),
-    /// The secret of its data directory cannot be kept.
+    /// The data directory's owner secret cannot be stored.
     #[error("the secret of the data directory cannot be kept: {0}")]
     Owner(std::io::Error),
-    /// The node itself.
+    /// The node itself failed to start.
     #[error(transparent)]
     Node(#[from] StartError),
 }
 
 impl Error {
-    /// Why the cluster goes on without the node, if that is why it did not start.
+    /// Returns the reason why the node was removed from its cluster, if that prevented the start.
     #[must_use]
     pub fn removed(&self) -> Option<&str> {
         match self {
@@ -59,7 +59,7 @@ impl Error {
     }
 }
 
-/// One life of a node: from its start until it is stopped, or cannot go on as it is.
+/// One run of a node, from its start until it is stopped or cannot continue.
 pub struct Assembled {
     node: Node,
     edge: EdgeHandle,
@@ -68,61 +68,62 @@ pub struct Assembled {
 }
 
 impl Assembled {
-    /// Where it serves HTTP and the client protocol.
+    /// Returns the address for HTTP and the binary client protocol.
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.edge.address()
     }
 
-    /// Where it serves its peers.
+    /// Returns the address for peer connections.
     #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.peer
     }
 
-    /// Where it serves Kafka's protocol, if it does.
+    /// Returns the address for the Kafka protocol, if it is enabled.
     #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
         self.kafka
     }
 
-    /// The node.
+    /// Returns the running node.
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Ends when the node cannot go on as it is, with what to do.
+    /// Waits until the node cannot continue, and returns what should happen next.
     pub async fn ended(&self) -> Ending {
         self.node.ended().await
     }
 
-    /// Says from now on that it is not ready, and serves on. True where there are other nodes to turn to.
+    /// Marks the node as not ready, while it continues to serve. Returns whether the cluster has other members that
+    /// clients can use.
     pub fn leave(&self) -> bool {
         self.edge.leave();
         self.node.cluster().status().members.len() > 1
     }
 
-    /// Takes nothing new, lets what runs end, hands leadership over, and stops.
+    /// Shuts down gracefully: rejects new requests, lets running ones complete, transfers leadership, and stops.
     pub async fn shutdown(self) {
         self.node.prepare_to_stop().await;
         self.edge.drain(DRAIN_LIMIT).await;
         self.node.shutdown().await;
     }
 
-    /// Stops a node that cannot go on: nothing that still runs on it is waited for.
+    /// Stops a node that cannot continue, without waiting for running requests.
     pub async fn abandon(self) {
         self.edge.drain(Duration::ZERO).await;
         self.node.shutdown().await;
     }
 }
 
-/// What a binary is made of, beside the code that all have.
+/// The properties in which server binaries can differ.
 #[derive(Clone)]
 pub struct Binary {
-    /// The applications that are linked in.
+    /// The native applications that are linked into the binary.
     pub native: Vec<NativeApplication>,
-    /// The highest level of the log's entries that it knows.
+    /// The highest level that the binary supports.
     pub level_max: Level,
 }
 
@@ -135,10 +136,10 @@ impl From<Vec<NativeApplication>> for Binary {
     }
 }
 
-/// Opens the store of a node's state in a directory.
+/// A function that opens a node's state store in a directory.
 pub type OpenState = Arc<dyn Fn(&Path) -> Result<Arc<dyn Backend>, store::state::Error> + Send + Sync>;
 
-/// The store that a node keeps its state in, unless it is told otherwise.
+/// Returns the default state store, which is on disk.
 #[must_use]
 pub fn real_state(config: &Config) -> OpenState {
     let fjall = FjallOptions {
@@ -151,7 +152,7 @@ pub fn real_state(config: &Config) -> OpenState {
     })
 }
 
-/// Puts a node together and starts it.
+/// Builds and starts a node.
 ///
 /// # Errors
 /// See [`Error`].
@@ -258,13 +259,14 @@ fn node_config(
     }
 }
 
-/// The environment in which the node says who it is to others, if it has a certificate, and what it speaks TLS with.
+/// If TLS is configured, wraps the environment so that its connections use the node's certificate, and also returns the
+/// TLS reloader.
 fn secured(config: &Config, environment: Environment) -> Result<(Environment, Option<Arc<Keeper>>), Error> {
     if !config.tls.are_named() {
         return Ok((environment, None));
     }
     let keeper = Keeper::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
-    // Its peers go by the same rule.
+    // The node's peers apply the same name check to its certificate.
     if let Some(own) = keeper.own() {
         config
             .peer_names
@@ -291,13 +293,13 @@ fn documents() -> Option<edge::Documents> {
     Some(edge::Documents::new(level_2, current).with_internal_commands(internal_commands))
 }
 
-/// What is linked into the binary.
+/// Returns the names and versions of the native applications in the binary.
 fn linked(registry: &Registry) -> Vec<(String, machine::Version)> {
     let linked = registry.linked().map(|code| (code.name().to_owned(), code.version()));
     linked.collect()
 }
 
-/// Who is let in by the port for clients.
+/// Builds the authentication settings of the client port.
 fn entrance(config: &Config, environment: &Environment, keeper: &Option<Arc<Keeper>>) -> Result<Entrance, Error> {
     let jwts = config.jwt.clone().map(|rules| Jwts::open(environment, rules));
     Ok(Entrance {
@@ -311,7 +313,7 @@ fn entrance(config: &Config, environment: &Environment, keeper: &Option<Arc<Keep
 fn program_check(registry: Registry) -> ProgramCheck {
     Arc::new(move |catalog, contract| match catalog.in_force(TRANSFORM) {
         Some(runs_them) => transform::compile(runs_them, &registry, contract),
-        // The plan is refused for that.
+        // Without the transform application, the plan is rejected anyway.
         None => Vec::new(),
     })
 }

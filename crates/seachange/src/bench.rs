@@ -1,4 +1,4 @@
-//! Measures a cluster with the smallest application that does something: each command is one write.
+//! Benchmarks a cluster with a minimal application, in which each command writes one row.
 
 mod histogram;
 mod load;
@@ -18,46 +18,46 @@ use crate::watch::{Shown, Watch};
 pub use histogram::Histogram;
 use load::Load;
 
-/// Nodes that are started when no cluster is named.
+/// The number of nodes that are started if no cluster is specified.
 const NODES: usize = 3;
-/// What is sent before it is measured.
+/// The time for which commands are sent before the measurement begins.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// What is to be measured.
+/// The parameters of a benchmark run.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Commands on their way at the same time.
+    /// The number of concurrent commands.
     pub in_flight: u32,
-    /// Connections over which they are spread.
+    /// The number of connections over which the commands are spread.
     pub connections: u32,
-    /// Commands that are sent and waited for together.
+    /// The number of commands that are sent and awaited as one batch.
     pub batch: u32,
-    /// Bytes of one command.
+    /// The size of one command in bytes.
     pub bytes: u32,
-    /// How long is measured.
+    /// The duration of the measurement.
     pub length: Duration,
-    /// Whether the nodes that are started speak TLS with each other and with clients.
+    /// Whether the started nodes use TLS with each other and with clients.
     pub tls: bool,
 }
 
-/// What was measured.
+/// The results of a benchmark run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Measured {
-    /// Acknowledgements a second.
+    /// Acknowledged commands per second.
     pub per_second: u64,
-    /// Half of all took at most so long, microseconds.
+    /// The median latency in microseconds.
     pub p50_us: u64,
-    /// All but one in a hundred took at most so long.
+    /// The 99th percentile latency in microseconds.
     pub p99_us: u64,
-    /// All but one in a thousand took at most so long.
+    /// The 99.9th percentile latency in microseconds.
     pub p999_us: u64,
-    /// Longest time without an acknowledgement.
+    /// The longest interval without an acknowledgement.
     pub longest_gap_ms: f64,
-    /// Commands that ended in an error.
+    /// The number of commands that failed.
     pub errors: u64,
-    /// Commands acknowledged in the time measured.
+    /// The number of commands that were acknowledged during the measurement.
     pub acknowledged: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// The number of automatic retries by the clients.
     pub retried: u64,
     /// See [`Plan`].
     pub in_flight: u32,
@@ -72,7 +72,7 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// For people.
+    /// Formats the results as human-readable text.
     #[must_use]
     pub fn text(&self) -> String {
         format!(
@@ -94,17 +94,17 @@ impl Measured {
     }
 }
 
-/// Measures the cluster at these addresses; without any, one that is started for it.
+/// Benchmarks the cluster at `addresses`. If there are no addresses, starts a temporary cluster.
 ///
 /// # Errors
-/// No cluster, or the application could not be installed.
+/// Fails if the cluster is unavailable, or if the application cannot be installed.
 pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<Measured> {
     if !addresses.is_empty() {
         return write_at(plan, addresses, environment).await;
     }
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     output::progress(format!("starting {NODES} nodes"));
-    // Gone when the nodes are.
+    // The directory is deleted after the nodes have stopped.
     let certificates = tempfile::tempdir().context("cannot make a temporary directory")?;
     let (flags, environment) = match plan.tls {
         true => certify(certificates.path(), NODES, environment.clone())?,

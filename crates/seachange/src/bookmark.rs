@@ -1,4 +1,4 @@
-//! A named consumer as a reader uses it: where to begin, and what to commit when.
+//! Tracks a named consumer's offset for a reader: where to start, and when to commit.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use environment::{Environment, Moment};
 
 use crate::connection::explain;
 
-/// Events after which a commit is due.
+/// The number of processed events after which a commit is due.
 const COMMIT_EVENTS: u64 = 1000;
-/// How long a commit waits for more events.
+/// The maximum time that a commit waits for more events.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The place of one consumer, moved behind what its reader is done with.
+/// A consumer's offset, which advances as its reader processes events.
 ///
-/// A commit comes after the events that it covers and never before, so whoever stops or is killed in between gets them
-/// again: each event at least once.
+/// An offset is committed only after the events before it have been processed. A reader that stops or is killed before
+/// the commit receives them again, so delivery is at least once.
 #[derive(Debug)]
 pub struct Bookmark {
     environment: Environment,
     admin: Admin,
     stream: String,
     name: String,
-    /// As of the last commit known; none for a consumer that does not exist yet.
+    /// The last known committed offset, or `None` if the consumer does not exist yet.
     stands: Option<u64>,
-    /// The version of events that it is pinned to.
+    /// The event version that the consumer is pinned to.
     event_version: Option<u16>,
-    /// What is done with since then: where to go, how many events, since when.
+    /// The progress since the last commit: the next offset, the number of events, and the time of the first one.
     done: Option<Done>,
 }
 
@@ -39,10 +39,11 @@ struct Done {
 }
 
 impl Bookmark {
-    /// Looks where the consumer stands.
+    /// Reads the consumer's committed offset.
     ///
     /// # Errors
-    /// No such stream, or no answer. That there is no such consumer is no error: the first commit makes it.
+    /// Fails if the stream does not exist or the cluster does not respond. A missing consumer is not an error, because
+    /// the first commit creates it.
     pub async fn open(environment: &Environment, admin: &Admin, stream: &str, name: &str) -> anyhow::Result<Bookmark> {
         let known = match admin.consumer(stream, name).await {
             Ok(record) => Some(record),
@@ -60,19 +61,19 @@ impl Bookmark {
         })
     }
 
-    /// The event to begin with; none for a consumer that does not exist yet.
+    /// Returns the offset at which to start, or `None` if the consumer does not exist yet.
     #[must_use]
     pub fn stands(&self) -> Option<u64> {
         self.stands
     }
 
-    /// The version of events that the consumer is pinned to, if it is.
+    /// Returns the event version that the consumer is pinned to, if any.
     #[must_use]
     pub fn event_version(&self) -> Option<u16> {
         self.event_version
     }
 
-    /// Notes that the event at `offset` is done with.
+    /// Records that the event at `offset` has been processed.
     pub fn note(&mut self, offset: u64) {
         let before = self.done;
         self.done = Some(Done {
@@ -82,7 +83,7 @@ impl Bookmark {
         });
     }
 
-    /// For how long a commit may still wait; none when there is nothing to commit.
+    /// Returns the time until a commit is due, or `None` if there is nothing to commit.
     #[must_use]
     pub fn due_in(&self) -> Option<Duration> {
         let done = self.done?;
@@ -92,10 +93,11 @@ impl Bookmark {
         Some((done.since + COMMIT_INTERVAL) - self.environment.clock.now())
     }
 
-    /// Commits what is done with, if anything is. May be dropped and called again.
+    /// Commits the processed events, if there are any. The future can be dropped and the call repeated.
     ///
     /// # Errors
-    /// No answer; or somebody else has moved the consumer meanwhile, and then nothing is moved.
+    /// Fails if the cluster does not respond, or if another client has moved the consumer in the meantime. In the
+    /// latter case the offset is not changed.
     pub async fn commit(&mut self) -> anyhow::Result<()> {
         let Some(done) = self.done else {
             return Ok(());

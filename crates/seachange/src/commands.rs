@@ -1,4 +1,4 @@
-//! The commands of the binary, one file each.
+//! The CLI's subcommands, one per file.
 
 pub mod access;
 pub mod app;
@@ -50,17 +50,16 @@ use crate::output;
 use crate::signing_in::Credentials;
 use crate::style::ColorWhen;
 
-/// Seachange runs deterministic applications on a replicated log, and lets you change everything while it serves.
+/// Seachange runs deterministic applications on a replicated log, and lets you change everything without downtime.
 #[derive(Debug, clap::Parser)]
 #[command(name = "seachange", version, about, after_help = AFTER_HELP, max_term_width = 110)]
 pub struct Arguments {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: Command,
-    /// How you say who you are.
     #[command(flatten)]
     pub credentials: Credentials,
-    /// The cluster to ask, of those that context add has kept [default: the one that context use has chosen]
+    /// Use a cluster that was saved with `context add` [default: the one selected with `context use`]
     #[arg(
         long,
         env = "SEACHANGE_CONTEXT",
@@ -69,7 +68,7 @@ pub struct Arguments {
         hide_short_help = true
     )]
     pub context: Option<String>,
-    /// When to colour what is written; NO_COLOR counts too
+    /// When to use colored output; NO_COLOR is also respected
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
     pub color: ColorWhen,
 }
@@ -82,118 +81,120 @@ Exit codes: 0 done; 1 refused or failed; 2 the command line cannot be understood
 4 the outcome is unknown: it may have been done; 5 a dry run has warnings; 6 an installation or upgrade is refused, or would be.
 With --json, an error is one JSON object on standard error: code, exit, detail, and remedy if there is one.";
 
-/// What to do.
+/// The top-level subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Run a node: alone without arguments, or as a member of a cluster with --join
+    /// Run a node: standalone by default, or as a member of a cluster with --join
     Serve(Box<serve::Arguments>),
-    /// See it work: three nodes, a version switch and a killed leader under load, and what came of it
+    /// Run a demo: three nodes, with an upgrade and a leader failure under load
     Demo(demo::Arguments),
-    /// Measure
+    /// Benchmark a cluster
     #[command(subcommand, after_help = "Example:\n  seachange bench write --seconds 5")]
     Bench(bench::Command),
-    /// Show the whole cluster, and whether all is well
+    /// Show the status and health of the cluster
     Status(status::Arguments),
-    /// Find the node that is slow, and why: its disk, its apply, its network
+    /// Diagnose which node is slow, and whether the cause is its disk, apply or network
     Doctor(doctor::Arguments),
     /// Send commands to an application
     Send(send::Arguments),
     /// Read one document
     Get(get::Arguments),
-    /// Read documents in order of their keys
+    /// Read documents in key order
     Scan(scan::Arguments),
-    /// Ask an application a query of its own
+    /// Run a query of an application
     Query(query::Arguments),
-    /// Follow a table: its rows, and each change of them
+    /// Follow a table: print its rows, and then every change
     Watch(watch::Arguments),
     /// Read the events of a stream
     Tail(tail::Arguments),
-    /// Copy everything as of one index off the cluster, while it serves
+    /// Back up a running cluster as of one log index
     Backup(backup::Arguments),
-    /// Make the first node of a new cluster from a backup
+    /// Create the first node of a new cluster from a backup
     Restore(restore::Arguments),
-    /// Go on from a survivor when a majority of the voters is gone for good
+    /// Recover a cluster from a surviving member after a permanent loss of quorum
     #[command(
         subcommand,
         after_help = "Example:\n  seachange recover collect --data ./a > a.json\n  seachange recover plan a.json --destroyed b --destroyed c > plan.json\n  seachange recover apply plan.json --data ./a"
     )]
     Recover(recover::Command),
-    /// Make a node read everything on its disk again and check it
+    /// Make a node read and verify all data on its disk
     Verify(verify::Arguments),
-    /// Make a stopped node take everything from the other members when it starts next
+    /// Make a stopped node rebuild its data from the other members at its next start
     Rebuild(rebuild::Arguments),
-    /// Apply a node's log again, in memory, copied off it while it runs or lying in a directory: prove it, see where the rules changed, ask what if
+    /// Replay a log in memory, from a running node or a directory, to verify its digests, inspect past state, or try
+    /// another version
     Replay(replay::Arguments),
     /// Show and trim streams
     #[command(subcommand, after_help = "Example:\n  seachange stream list")]
     Stream(stream::Command),
-    /// Create, list, change and delete topics for Kafka's clients
+    /// Create, list, change and delete Kafka topics
     #[command(subcommand, after_help = "Example:\n  seachange topic list")]
     Topic(topic::Command),
-    /// Show and move the named consumers of streams
+    /// Show the named consumers of streams, and change their offsets
     #[command(subcommand, after_help = "Example:\n  seachange consumer list")]
     Consumer(consumer::Command),
-    /// Write, install, upgrade and show applications
+    /// Create, install, upgrade and show applications
     #[command(subcommand, after_help = "Example:\n  seachange app list")]
     App(app::Command),
-    /// Show and steer changes
+    /// Show and control cluster changes, such as upgrades
     #[command(subcommand, after_help = "Example:\n  seachange change list")]
     Change(change::Command),
-    /// See and skip entries at which the program itself fails
+    /// List and skip log entries that crash the server
     #[command(subcommand, after_help = "Example:\n  seachange entry skipped")]
     Entry(entry::Command),
-    /// Show, raise and hold the level: what the cluster does as a whole once every binary knows it
+    /// Show, raise and hold the level: the features that the cluster enables once every binary supports them
     #[command(subcommand, after_help = "Example:\n  seachange level show")]
     Level(level::Command),
-    /// List, take out and replace members
+    /// List, remove and replace members
     #[command(subcommand, after_help = "Example:\n  seachange members list")]
     Members(members::Command),
-    /// Have rows come from another cluster while it serves
+    /// Migrate data from a running cluster
     #[command(subcommand, after_help = "Example:\n  seachange migrate show")]
     Migrate(migrate::Command),
-    /// Make the certificates of nodes and clients, and show what they say
+    /// Create and inspect certificates for nodes and clients
     #[command(subcommand, after_help = "Example:\n  seachange cert create-ca")]
     Cert(cert::Command),
-    /// Take nothing but TLS, and exchange the authority, while the cluster serves
+    /// Require TLS and rotate the certificate authority without downtime
     #[command(subcommand, after_help = "Example:\n  seachange tls show")]
     Tls(tls::Command),
-    /// Show who you are, make the first administrator, and require credentials
+    /// Show your identity, create the first administrator, and require credentials
     #[command(subcommand, after_help = "Example:\n  seachange access show")]
     Access(access::Command),
-    /// Say who may do what
+    /// Manage roles and their permissions
     #[command(subcommand, after_help = "Example:\n  seachange role list")]
     Role(role::Command),
-    /// Make, list and revoke tokens, by which programs say who they are
+    /// Create, list and revoke authentication tokens
     #[command(subcommand, after_help = "Example:\n  seachange token list")]
     Token(token::Command),
-    /// Keep clusters under names, with who you are to each
+    /// Save cluster addresses and credentials as named contexts
     #[command(subcommand, after_help = "Example:\n  seachange context list")]
     Context(context::Command),
-    /// List who has asked for what, and what came of it
+    /// Show the audit log of requests and their outcomes
     Audit(audit::Arguments),
-    /// Pass requests on to whichever cluster serves: one stable address in front of several
+    /// Run a proxy that forwards requests to whichever cluster is serving, as one stable address for several clusters
     Gateway(gateway::Arguments),
-    /// List and change what is set for the cluster as a whole
+    /// List and change cluster-wide settings
     #[command(subcommand, after_help = "Example:\n  seachange settings list")]
     Settings(settings::Command),
-    /// Restart the cluster node by node while it serves: on a new binary, or with new settings
+    /// Restart the nodes one at a time without downtime, to apply a new binary or new settings
     Roll(roll::Arguments),
-    /// Print what makes a shell complete these commands
+    /// Generate shell completions
     Completions(completions::Arguments),
 }
 
 impl Arguments {
-    /// Does what the command line says.
+    /// Runs the selected subcommand.
     ///
     /// # Errors
-    /// What stopped it; see [`crate::exit`].
+    /// Returns the subcommand's error; see [`crate::exit`].
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        // What nodes, backups and recordings hold is other people's documents. An application is its author's to show.
+        // Data directories, backups and recordings contain user data, so their files are private. Application sources
+        // keep the default permissions.
         if !matches!(self.command, Command::App(_) | Command::Completions(_)) {
             environment::real::write_privately();
         }
         let environment = match &self.command {
-            // They say who they are by their own settings, or speak to nobody.
+            // These commands set up their own credentials, or make no connections.
             Command::Serve(_)
             | Command::Gateway(_)
             | Command::Demo(_)
@@ -245,17 +246,17 @@ impl Arguments {
     }
 }
 
-/// How everything is to be written, errors of the command line among them: known before the command line is understood.
+/// The output options. They are read before the command line is parsed, so that they also apply to parse errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Wanted {
-    /// `--json` stands somewhere.
+    /// Whether `--json` appears in the arguments.
     pub json: bool,
-    /// What `--color` says.
+    /// The value of `--color`.
     pub color: ColorWhen,
 }
 
 impl Wanted {
-    /// Looks through the words of a command line, the program first.
+    /// Scans the raw arguments, of which the first is the program name.
     #[must_use]
     pub fn by(words: &[OsString]) -> Wanted {
         let mut wanted = Wanted::default();
@@ -276,15 +277,15 @@ impl Wanted {
     }
 }
 
-/// What is no choice is refused later, by the parser.
+/// Parses a `--color` value. An invalid value gives the default here, and the real parser rejects it later.
 fn color(word: &str) -> ColorWhen {
     ColorWhen::from_str(word, false).unwrap_or_default()
 }
 
-/// Understands a command line, the program first. What cannot be understood, and help, is written here.
+/// Parses the raw arguments, of which the first is the program name. Prints any help text or parse error.
 ///
 /// # Errors
-/// How the process is to end: there is nothing to run.
+/// Returns the exit status if there is no command to run.
 pub fn parse(words: &[OsString], wanted: Wanted) -> Result<Arguments, Exit> {
     let (arguments, asks_for_tls) = parse_in_context(words, wanted)?;
     if asks_for_tls && arguments.credentials.authorities.is_none() {
@@ -298,7 +299,7 @@ pub fn parse(words: &[OsString], wanted: Wanted) -> Result<Arguments, Exit> {
     Ok(arguments)
 }
 
-/// Whether the address of a node that this process connects to begins with `https://`.
+/// Returns whether the address of a node that this process connects to begins with `https://`.
 fn names_https(matches: &clap::ArgMatches) -> bool {
     let given = ["at", "to"]
         .into_iter()
@@ -309,7 +310,7 @@ fn names_https(matches: &clap::ArgMatches) -> bool {
         || matches.subcommand().is_some_and(|(_, matches)| names_https(matches))
 }
 
-/// The arguments, and whether they [name https](names_https).
+/// Returns the parsed arguments, and whether they [use an https address](names_https).
 fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bool), Exit> {
     let choice = match wanted.color {
         ColorWhen::Auto => ColorChoice::Auto,
@@ -322,7 +323,7 @@ fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bo
         let mut arguments = Arguments::from_arg_matches(&matches)?;
         let says = |flag| contexts::value_of(words, flag).is_some();
         if says("--certificate") && !says("--token-file") {
-            // Of a certificate and a token the token counts, and this one was left over.
+            // A token takes precedence over a certificate, so ignore one that was only left over in the environment.
             arguments.credentials.token_file = None;
             arguments.credentials.without_variable = true;
         }
@@ -351,7 +352,7 @@ fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bo
         Err(error) => error,
     };
     if !error.use_stderr() {
-        // Help or the version. Whoever reads it may have enough of it.
+        // This is the help or the version. Ignore write errors, because the reader may close the pipe early.
         let _ = error.print();
         return Err(Exit::Done);
     }
@@ -371,7 +372,7 @@ impl Command {
         matches!(self, Command::Replay(replay) if replay.from.as_ref().is_some_and(|from| !context.at.contains(from)))
     }
 
-    /// Whether it asks a cluster that it may not have been told.
+    /// Returns whether the command takes its default addresses and credentials from the selected context.
     fn goes_by_context(&self) -> bool {
         !matches!(
             self,
@@ -388,7 +389,8 @@ impl Command {
     }
 }
 
-/// With the addresses of a context where none are given, and without variables that are for another cluster.
+/// Makes a context's addresses the default for `--at`, and ignores the environment variables that may refer to another
+/// cluster.
 fn at_context(command: clap::Command, context: &Context) -> clap::Command {
     const OF_A_CLUSTER: [&str; 5] = ["at", "authorities", "certificate", "private_key", "token_file"];
     let at = context.at.join(",");
@@ -406,7 +408,7 @@ fn at_context(command: clap::Command, context: &Context) -> clap::Command {
     command.mut_subcommands(|command| at_context(command, context))
 }
 
-/// An empty variable says nothing, as if it were not set.
+/// Treats empty environment variables as unset.
 fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |arg: &clap::Arg| {
         let variable = arg.get_env().and_then(std::env::var_os);
@@ -440,7 +442,7 @@ mod tests {
         }
     }
 
-    /// Every command, with its words.
+    /// Collects the full name and help text of every command.
     fn commands(command: &clap::Command, words: &str, found: &mut Vec<(String, String)>) {
         let mut command = command.clone();
         let help = command.render_help().to_string();
@@ -450,7 +452,7 @@ mod tests {
         }
     }
 
-    /// The lines of a help that show an example.
+    /// Returns the example lines of a help text.
     fn examples(help: &str) -> Vec<&str> {
         let after = help
             .split_once("\nExample:\n")
@@ -470,7 +472,8 @@ mod tests {
             assert!(!examples.is_empty(), "{words} shows no example:\n{help}");
             for example in examples {
                 assert!(example.starts_with(&words), "{words}: {example}");
-                // What a shell would do with quotes and redirections; the end-to-end test runs them in one.
+                // Approximate a shell's handling of quotes and redirections. The end-to-end test runs the examples in a
+                // real shell.
                 let line = example.split(" > ").next().unwrap();
                 let parts: Vec<&str> = line.split('\'').collect();
                 let mut line: Vec<String> = parts[0].split_whitespace().map(str::to_owned).collect();

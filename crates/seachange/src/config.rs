@@ -1,11 +1,11 @@
-//! How a node is to be run: one struct, checked when it is loaded, from flags, environment, file and defaults, in this
-//! order.
+//! Node configuration. It is merged from flags, environment variables, a file and defaults, in that order of
+//! precedence, and validated when it is loaded.
 
 mod address;
 mod file;
 #[cfg(test)]
 mod guide;
-/// Paths whose `~` the shell has left alone.
+/// Expansion of a leading `~` that the shell did not expand.
 pub mod home;
 mod jwt;
 mod limits;
@@ -27,220 +27,222 @@ pub use observe::{Observe, ObserveFlags};
 
 use crate::{quantity, signing_in};
 
-/// What `serve` runs, checked.
+/// The validated configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// The node's name, for people.
+    /// The node's human-readable name.
     pub name: String,
-    /// Where everything of the node lies.
+    /// The data directory.
     pub data: PathBuf,
-    /// Where HTTP and the client protocol are served; port 0 picks a free one.
+    /// Listening address for HTTP and the client protocol. Port 0 selects a free port.
     pub http: Address,
-    /// Where the peer protocol is served; port 0 picks a free one.
+    /// Listening address for the peer protocol. Port 0 selects a free port.
     pub peer: Address,
-    /// Where Kafka's protocol is served; none: it is not.
+    /// Listening address for the Kafka protocol, or `None` to disable it.
     pub kafka: Option<Address>,
-    /// What Kafka's clients are told as that address; none: the address it listens at.
+    /// Address advertised to Kafka clients. Defaults to the listening address.
     pub advertise_kafka: Option<Address>,
-    /// The peer address of a member of the cluster to join; none: go on with the cluster in `data`, or found one.
+    /// Peer address of a member of the cluster to join. If `None`, the node resumes with the cluster in `data`, or
+    /// creates a new cluster.
     pub join: Option<Address>,
-    /// Where the node stands: members of one zone may fail together. Empty: nobody has said.
+    /// The node's failure domain: members in one zone may fail together. Empty if not configured.
     pub zone: String,
-    /// Whether it joins to follow without a vote.
+    /// Whether the node joins as a non-voting learner.
     pub learner: bool,
-    /// Whether it was given its name.
+    /// Whether `name` was configured explicitly.
     pub named: bool,
-    /// Whether it leaves the cluster for good when it stops.
+    /// Whether the node leaves the cluster permanently when it stops.
     pub leaves: bool,
-    /// Whether listening beyond loopback is allowed although nobody is authenticated.
+    /// Whether the node may listen on non-loopback addresses without authentication.
     pub insecure_network: bool,
-    /// By which it says who it is, and knows others; none: it does not speak TLS.
+    /// The TLS files with which the node authenticates itself and verifies others. Without a certificate, TLS is
+    /// disabled.
     pub tls: Files,
-    /// Which certificates are those of nodes.
+    /// The names that identify a certificate as a node's.
     pub peer_names: PeerNames,
-    /// Tokens of an identity provider by which others say who they are; none: those are not taken.
+    /// Rules for validating JWTs from an identity provider, or `None` if JWTs are not accepted.
     pub jwt: Option<JwtRules>,
-    /// What others are told as the address of HTTP; none: the address it listens at.
+    /// Advertised HTTP address. Defaults to the listening address.
     pub advertise_http: Option<Address>,
-    /// What others are told as the address of the peer protocol; none: the address it listens at.
+    /// Advertised peer address. Defaults to the listening address.
     pub advertise_peer: Option<Address>,
-    /// Host names under which proxies on this machine show the node, and whose pages may ask it.
+    /// Host names under which local proxies expose the node. Web pages from these hosts may send requests to it.
     pub allowed_hosts: Vec<String>,
-    /// For how long a node that is to stop says that it is not ready, and serves on.
+    /// Drain delay: the time for which a stopping node reports that it is not ready but continues to serve.
     pub leave: Duration,
-    /// For how long its data is kept once it is no member any more; none: until somebody deletes it.
+    /// Retention period for the node's data after it is removed from the cluster. If `None`, the data is never deleted
+    /// automatically.
     pub keep_removed: Option<Duration>,
-    /// Which log lines are written.
+    /// The log filter.
     pub log: LogLevels,
     /// Whether log lines are JSON objects.
     pub log_json: bool,
-    /// What is shown of the ways of commands.
+    /// Tracing and slow-command logging.
     pub observe: Observe,
-    /// Sizes.
+    /// Resource and retention limits.
     pub limits: Limits,
 }
 
-/// Why a configuration is refused. Each says what is wrong, why, and what to do.
+/// An invalid configuration. Each message says what is wrong, why, and what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file cannot be read.
+    /// The configuration file cannot be read.
     #[error("cannot read the configuration file {}: {error}", path.display())]
     Unreadable {
-        /// Which.
+        /// Path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying I/O error.
         error: std::io::Error,
     },
-    /// The file is not what it should be.
+    /// The configuration file is invalid.
     #[error("the configuration file {} is refused: {reason}", path.display())]
     File {
-        /// Which.
+        /// Path of the file.
         path: PathBuf,
-        /// What, and where.
+        /// The parse error and its location.
         reason: String,
     },
-    /// The name is none.
+    /// The node name is invalid.
     #[error("the node cannot be named {0:?}: use 1 to 64 of a-z 0-9 - _, a letter first (--name)")]
     Name(String),
-    /// An address is none.
+    /// An address is invalid.
     #[error("--{flag} is refused: {error}")]
     Address {
-        /// Of which setting.
+        /// Name of the flag, without the leading dashes.
         flag: &'static str,
-        /// What is wrong.
+        /// The reason why the address is invalid.
         error: InvalidAddress,
     },
-    /// Not all that JWTs are checked by is given.
+    /// Only some of the required JWT settings are given.
     #[error(
         "a JWT is checked by the provider's keys, its issuer and its audience: give --jwt-keys, --jwt-issuer and --jwt-audience, or none of them"
     )]
     HalfJwt,
-    /// Listening beyond loopback without leave.
+    /// A non-loopback address is used without TLS or `--insecure-network`.
     #[error(
         "--{flag} {address} would listen beyond this machine, and without TLS whoever reaches the port can read and change \
          everything: give the node a certificate (--ca and --certificate; seachange cert makes them), listen on 127.0.0.1, or say \
          --insecure-network if the network is yours alone"
     )]
     BeyondLoopback {
-        /// Which setting.
+        /// Name of the flag, without the leading dashes.
         flag: &'static str,
-        /// The address.
+        /// The listening address.
         address: Address,
     },
-    /// Others cannot connect to the address that the node listens at.
+    /// The node listens on a wildcard address, and has no advertised address.
     #[error(
         "--{flag} {address} stands for every address of this machine, so others cannot be told to connect to it: \
          name the one they reach with --advertise-{flag} HOST:PORT"
     )]
     NoAdvertisedAddress {
-        /// Which setting.
+        /// Name of the flag, without the leading dashes.
         flag: &'static str,
-        /// The address.
+        /// The listening address.
         address: Address,
     },
-    /// A host name is none.
+    /// A name in `--allowed-hosts` is invalid.
     #[error("--allowed-hosts is refused: {0:?} is no host name; write names alone, as in sea.example,localhost")]
     Host(String),
-    /// Both on one port.
+    /// HTTP and the peer protocol use the same address.
     #[error("--http and --peer both name {0}: they are two ports")]
     SamePort(Address),
-    /// The collector of traces is none that a node can speak to.
+    /// The trace collector's endpoint is invalid or unsupported.
     #[error("--otlp-endpoint is refused: {0}")]
     Endpoint(#[from] edge::InvalidEndpoint),
-    /// A size is out of its range.
+    /// A numeric setting is out of range.
     #[error("--{flag} {value} is refused: it may be {min} to {max}")]
     Limit {
-        /// Which setting.
+        /// Name of the flag, without the leading dashes.
         flag: &'static str,
-        /// What was asked for.
+        /// The configured value.
         value: u64,
-        /// The least.
+        /// The minimum allowed value.
         min: u64,
-        /// The most.
+        /// The maximum allowed value.
         max: u64,
     },
 }
 
-/// The settings as flags; each is an environment variable too, and a flag goes before its variable.
+/// The node's settings as command-line flags. Each also has an environment variable, which the flag overrides.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Flags {
-    /// TOML file with the same settings, names with underscores; flags and variables go before it
+    /// TOML file with the same settings, using underscores in names; flags and environment variables override it
     #[arg(long, env = "SEACHANGE_CONFIG", value_name = "FILE", value_parser = home::path())]
     pub config: Option<PathBuf>,
-    /// The node's name [default: a]
+    /// Node name [default: a]
     #[arg(long, env = "SEACHANGE_NAME")]
     pub name: Option<String>,
-    /// Directory of everything the node keeps [default: ./seachange-data]
+    /// Data directory [default: ./seachange-data]
     #[arg(long, env = "SEACHANGE_DATA", value_name = "DIRECTORY", value_parser = home::path())]
     pub data: Option<PathBuf>,
-    /// Where to serve HTTP and the client protocol; port 0 picks a free one [default: 127.0.0.1:7070]
+    /// Listening address for HTTP and the client protocol; port 0 selects a free port [default: 127.0.0.1:7070]
     #[arg(long, env = "SEACHANGE_HTTP", value_name = "HOST:PORT")]
     pub http: Option<String>,
-    /// Where to serve the peers; port 0 picks a free one [default: 127.0.0.1:7071]
+    /// Listening address for other nodes; port 0 selects a free port [default: 127.0.0.1:7071]
     #[arg(long, env = "SEACHANGE_PEER", value_name = "HOST:PORT")]
     pub peer: Option<String>,
-    /// Where to serve Kafka's protocol, as in 127.0.0.1:9092; port 0 picks a free one [default: nowhere]
+    /// Listening address for the Kafka protocol, such as 127.0.0.1:9092; port 0 selects a free port [default: disabled]
     #[arg(long, env = "SEACHANGE_KAFKA", value_name = "HOST:PORT")]
     pub kafka: Option<String>,
     /// Peer address of a member of the cluster to join
     #[arg(long, env = "SEACHANGE_JOIN", value_name = "HOST:PORT")]
     pub join: Option<String>,
-    /// Where the node stands, as in a data centre's name: members of one zone may fail together
+    /// Failure domain of the node, such as a data centre; members in one zone may fail together
     #[arg(long, env = "SEACHANGE_ZONE", value_name = "NAME")]
     pub zone: Option<String>,
-    /// Join to follow without a vote
+    /// Join as a non-voting learner
     #[arg(long, env = "SEACHANGE_LEARNER", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     pub learner: Option<bool>,
-    /// Leave the cluster for good when the node stops
+    /// Leave the cluster permanently when the node stops
     #[arg(long, env = "SEACHANGE_LEAVE", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     pub leave: Option<bool>,
-    /// Allow listening beyond loopback without TLS, where nobody needs to say who they are
+    /// Allow listening on non-loopback addresses without TLS or authentication
     #[arg(long, env = "SEACHANGE_INSECURE_NETWORK", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     pub insecure_network: Option<bool>,
-    /// Certificates of the authorities whose certificates are taken, of members and clients
+    /// CA certificates used to verify members and clients
     #[arg(long = "ca", env = "SEACHANGE_CA", value_name = "FILE", value_parser = home::path())]
     pub authorities: Option<PathBuf>,
-    /// The node's certificate: it speaks TLS on both ports
+    /// Certificate of the node; enables TLS on both ports
     #[arg(long, env = "SEACHANGE_CERTIFICATE", value_name = "FILE", value_parser = home::path())]
     pub certificate: Option<PathBuf>,
-    /// Its key [default: beside it, with the ending .key]
+    /// Private key of the certificate [default: the certificate's path with the extension .key]
     #[arg(long = "certificate-key", env = "SEACHANGE_CERTIFICATE_KEY", value_name = "FILE", value_parser = home::path())]
     pub private_key: Option<PathBuf>,
-    /// Names in the certificates of nodes, with commas between them and a star for any part [default: those of the group nodes]
+    /// Comma-separated certificate names that identify nodes; * is a wildcard [default: certificates in the group
+    /// "nodes"]
     #[arg(long, env = "SEACHANGE_PEER_NAMES", value_name = "NAMES")]
     pub peer_names: Option<String>,
-    /// Tokens of an identity provider.
     #[command(flatten)]
     pub jwt: JwtFlags,
-    /// Address of HTTP that others are told [default: where it listens]
+    /// HTTP address to advertise [default: the listening address]
     #[arg(long, env = "SEACHANGE_ADVERTISE_HTTP", value_name = "HOST:PORT")]
     pub advertise_http: Option<String>,
-    /// Address of the peer protocol that others are told [default: where it listens]
+    /// Peer address to advertise [default: the listening address]
     #[arg(long, env = "SEACHANGE_ADVERTISE_PEER", value_name = "HOST:PORT")]
     pub advertise_peer: Option<String>,
-    /// Address that Kafka's clients are told [default: where it listens]
+    /// Address to advertise to Kafka clients [default: the listening address]
     #[arg(long, env = "SEACHANGE_ADVERTISE_KAFKA", value_name = "HOST:PORT")]
     pub advertise_kafka: Option<String>,
-    /// Host names that proxies on this machine pass on, and whose pages may ask the node, with commas between them
+    /// Comma-separated host names that local proxies forward, and whose web pages may send requests to the node
     #[arg(long, env = "SEACHANGE_ALLOWED_HOSTS", value_name = "HOSTS")]
     pub allowed_hosts: Option<String>,
-    /// Seconds for which /readyz fails before the node stops serving, so that load balancers turn to others first [default: 0]
+    /// Seconds for which /readyz fails before the node stops serving, so that load balancers can drain it [default: 0]
     #[arg(long, env = "SEACHANGE_LEAVE_SECONDS", value_name = "SECONDS", value_parser = quantity::seconds)]
     pub leave_seconds: Option<u64>,
-    /// Hours for which the data of this node is kept once it is no member any more; the first start after that deletes it [default: kept
-    /// until somebody deletes it]
+    /// Hours to retain the node's data after it is removed from the cluster; the first start after that deletes the
+    /// data [default: never delete]
     #[arg(long, env = "SEACHANGE_KEEP_REMOVED_HOURS", value_name = "HOURS", value_parser = quantity::hours)]
     pub keep_removed_hours: Option<u64>,
-    /// Log lines to write, to standard error: error, warn, info, debug, trace, or by part as in info,node=debug [default: info]
+    /// Level of the log on standard error: error, warn, info, debug, trace, or per component, such as info,node=debug
+    /// [default: info]
     #[arg(long, env = "SEACHANGE_LOG", value_name = "LEVEL")]
     pub log: Option<String>,
     /// Write log lines as JSON objects
     #[arg(long, env = "SEACHANGE_LOG_JSON", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     pub log_json: Option<bool>,
-    /// What is shown of the ways of commands.
     #[command(flatten)]
     pub observe: ObserveFlags,
-    /// Sizes.
     #[command(flatten)]
     pub limits: LimitsFlags,
 }
@@ -250,10 +252,11 @@ fn keep_removed(hours: Option<u64>) -> Option<Duration> {
 }
 
 impl Config {
-    /// The configuration that flags (with their environment variables), the file they name, and defaults give.
+    /// Builds the configuration from the flags and their environment variables, the configuration file, and the
+    /// defaults.
     ///
     /// # Errors
-    /// The first thing that cannot be; see [`Error`].
+    /// Returns the first invalid setting. See [`Error`].
     pub fn load(flags: &Flags) -> Result<Config, Error> {
         let file = match &flags.config {
             Some(path) => read(path)?,
@@ -262,7 +265,7 @@ impl Config {
         Config::merge(flags, file)
     }
 
-    /// That of a file alone, as its text.
+    /// Builds a configuration from the text of a configuration file, without flags.
     #[cfg(test)]
     pub(crate) fn of_text(text: &str) -> Result<Config, String> {
         let file = toml::from_str(text).map_err(|error| error.to_string())?;
@@ -312,7 +315,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Whether nobody comes in without TLS and credentials: it listens beyond this machine, and nobody has said that all may.
+    /// Returns whether the node requires TLS and credentials. This is the case if it listens on a non-loopback address
+    /// without `--insecure-network`.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         let is_on_loopback =
@@ -354,14 +358,14 @@ fn read(path: &Path) -> Result<ConfigFile, Error> {
         path: path.to_path_buf(),
         error,
     })?;
-    // Some editors put a mark in front of UTF-8.
+    // Some editors write a byte order mark at the start of a UTF-8 file.
     toml::from_str(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(|error| Error::File {
         path: path.to_path_buf(),
         reason: error.to_string().trim_end().to_owned(),
     })
 }
 
-/// The files that TLS takes. An empty name says nothing.
+/// Returns the paths of the TLS files. An empty path counts as unset.
 fn tls(flags: &Flags, file: &ConfigFile) -> Files {
     let either = |flag: &Option<PathBuf>, file: &Option<PathBuf>| {
         let mut paths = [flag, file].into_iter().flatten();
@@ -375,7 +379,7 @@ fn tls(flags: &Flags, file: &ConfigFile) -> Files {
     )
 }
 
-/// What the flag says, else the file. An empty text says nothing.
+/// Returns the flag's value, or else the file's. An empty string counts as unset.
 fn said<'a>(flag: &'a Option<String>, file: &'a Option<String>) -> Option<&'a str> {
     let texts = [flag, file].into_iter().flatten();
     texts.map(|text| text.trim()).find(|text| !text.is_empty())
@@ -386,7 +390,7 @@ fn address(flag: &'static str, text: Option<&str>) -> Result<Option<Address>, Er
         .transpose()
 }
 
-/// Names with commas between them.
+/// Parses and validates a comma-separated list of host names.
 fn hosts(text: Option<&str>) -> Result<Vec<String>, Error> {
     let names = text.unwrap_or_default().split(',').map(str::trim);
     let checked = names
@@ -643,7 +647,7 @@ mod tests {
                 assert!(refused.contains(named) && refused.contains("it may be"), "{refused}");
             }
         }
-        // What an operator may choose, the log takes.
+        // The log must support the largest segment size that can be configured.
         const { assert!(1 << 30 <= store::limits::LOG_SEGMENT_BYTES_MAX) };
     }
 }

@@ -1,4 +1,4 @@
-//! How the client commands find a cluster, and what they say when it gives no answer.
+//! Connects client commands to a cluster, and maps client errors to messages and exit codes.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::quantity::seconds_within;
 /// Flags of every client command.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterFlags {
-    /// HTTP addresses of nodes; any of them leads to the cluster
+    /// HTTP addresses of one or more nodes of the cluster
     #[arg(
         long,
         env = "SEACHANGE_AT",
@@ -26,41 +26,41 @@ pub struct ClusterFlags {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-    /// For how long a request is tried again while no node answers it
+    /// Time limit for retrying a request while no node responds
     #[arg(long, env = "SEACHANGE_TIMEOUT", default_value_t = 10, value_name = "SECONDS", value_parser = seconds_within::<1, 3600>)]
     pub timeout: u32,
-    /// Ask this cluster itself, also where another one has taken over from it
+    /// Query this cluster directly, even if another cluster has taken over from it
     #[arg(long)]
     pub here: bool,
 }
 
-/// How long a status may take, where it is asked of many nodes again and again.
+/// Timeout for status requests, which are sent repeatedly to many nodes.
 const STATUS_MAX: Duration = Duration::from_secs(2);
 
 impl ClusterFlags {
-    /// What does everything but commands.
+    /// Returns a client for the administrative API.
     ///
     /// # Errors
-    /// An address is none.
+    /// An address is invalid.
     pub fn admin(&self, environment: &Environment) -> anyhow::Result<Admin> {
         let admin = Admin::new(environment.clone(), self.options()).map_err(|error| usage(&error))?;
         Ok(if self.here { admin.here() } else { admin })
     }
 
-    /// What does everything but commands, for calls that may take long.
+    /// Returns a client for the administrative API with the timeout `time_max`, for long-running calls.
     ///
     /// # Errors
-    /// An address is none.
+    /// An address is invalid.
     pub fn patient_admin(&self, environment: &Environment, time_max: Duration) -> anyhow::Result<Admin> {
         let options = options(&self.at).deadline(time_max);
         let admin = Admin::new(environment.clone(), options).map_err(|error| usage(&error))?;
         Ok(if self.here { admin.here() } else { admin })
     }
 
-    /// What sends commands.
+    /// Returns a client for sending commands.
     ///
     /// # Errors
-    /// An address is none.
+    /// An address is invalid, or `--here` was given.
     pub fn client(&self, environment: &Environment) -> anyhow::Result<Client> {
         if self.here {
             let why = "--here does not go with commands: only the cluster that serves takes them";
@@ -69,11 +69,11 @@ impl ClusterFlags {
         Ok(Client::connect(environment.clone(), self.options()).map_err(|error| usage(&error))?)
     }
 
-    /// Does what may take long at one node, for as long as that node gives a sign now and then: at least one within the time
-    /// that a request may take.
+    /// Runs a long operation on one node while probing the node's health. Gives up if no probe succeeds for `--timeout`
+    /// seconds.
     ///
     /// # Errors
-    /// Those of `work`, or the node gives no sign any more.
+    /// `work` failed, or the node stopped passing the probe.
     pub async fn while_it_shows<T>(
         &self,
         sign: Sign,
@@ -91,7 +91,7 @@ impl ClusterFlags {
         done.map_err(explain)
     }
 
-    /// Ends when a node has given no sign for as long as a request may take, with why.
+    /// Completes once no probe has succeeded for `--timeout` seconds. Returns the reason for the last failure.
     async fn silent(&self, sign: Sign, address: &str, environment: &Environment) -> String {
         let limit = Duration::from_secs(self.timeout.into());
         let clock = &environment.clock;
@@ -112,10 +112,10 @@ impl ClusterFlags {
         }
     }
 
-    /// The address of a node that is ready to serve, or else of one that answers at all.
+    /// Returns the address of a node that is ready to serve, or else of any node that responds.
     ///
     /// # Errors
-    /// None answers.
+    /// No node responded.
     pub async fn serving(&self, environment: &Environment) -> anyhow::Result<String> {
         let asked = self.at.iter().map(|address| health_of(address, environment));
         let health = futures::future::join_all(asked).await;
@@ -141,26 +141,26 @@ impl ClusterFlags {
     }
 }
 
-/// An address as people have it at hand: copied from a browser, or out of a list with blanks.
+/// Normalizes an address by removing surrounding whitespace, a URL scheme and trailing slashes.
 ///
 /// # Errors
-/// None.
+/// Never fails. It returns a `Result` so that it can be used as a clap value parser.
 pub fn address(text: &str) -> Result<String, String> {
     let text = text.trim();
     let bare = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     Ok(bare.unwrap_or(text).trim_end_matches('/').to_owned())
 }
 
-/// What a node shows while it is busy for long.
+/// The health check that a node must keep passing during a long operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sign {
-    /// That it lives.
+    /// The node is alive.
     Lives,
-    /// That it reaches a leader that a majority follows.
+    /// The node can reach a leader that has a quorum.
     Follows,
 }
 
-/// The pause between two signs, and the least time that one may take.
+/// Interval between probes. The next constant is the minimum timeout of one probe.
 const SIGN_PAUSE: Duration = Duration::from_millis(500);
 const SIGN_TIME_MIN: Duration = Duration::from_millis(100);
 
@@ -184,7 +184,7 @@ async fn ask_sign(sign: Sign, address: &str, environment: &Environment, limit: D
 }
 
 fn options(addresses: &[String]) -> client::Options {
-    // A comma at the end of a list names nobody.
+    // A trailing comma in the list produces an empty address.
     let addresses = addresses.iter().filter(|address| !address.is_empty());
     client::Options::new(addresses).named(concat!("seachange ", env!("CARGO_PKG_VERSION")))
 }
@@ -193,43 +193,43 @@ fn usage(error: &client::Error) -> Stopped {
     Stopped::usage(format!("--at is refused: {error}"), "")
 }
 
-/// What does everything but commands, for a cluster at these addresses.
+/// Returns a client for the administrative API of the cluster at these addresses.
 ///
 /// # Errors
-/// An address is none.
+/// An address is invalid.
 pub fn admin_at(addresses: &[String], environment: &Environment) -> anyhow::Result<Admin> {
     Ok(Admin::new(environment.clone(), options(addresses)).map_err(|error| usage(&error))?)
 }
 
-/// What sends commands, for a cluster at these addresses.
+/// Returns a client for sending commands to the cluster at these addresses.
 ///
 /// # Errors
-/// An address is none.
+/// An address is invalid.
 pub fn client_at(addresses: &[String], environment: &Environment) -> anyhow::Result<Client> {
     Ok(Client::connect(environment.clone(), options(addresses)).map_err(|error| usage(&error))?)
 }
 
-/// What the node at one address says of itself; none if it gives no answer.
+/// Returns the status of the node at `address`, or `None` if it does not respond.
 pub async fn status_of(address: &str, environment: &Environment) -> Option<Status> {
     ask_status(address, environment).await.ok()
 }
 
-/// Whether what answered at a member's address is that member of that cluster.
+/// Returns whether `status` comes from the given member of the given cluster.
 #[must_use]
 pub fn is_of(status: &Status, member: &Member, cluster: &str) -> bool {
     status.node == member.node && status.cluster == cluster
 }
 
-/// What the node at one address, and no other, says of itself.
+/// Returns the status of the node at `address`, without falling back to another node.
 ///
 /// # Errors
-/// It gives no answer in a short time.
+/// The node did not respond within a short timeout.
 pub async fn ask_status(address: &str, environment: &Environment) -> Result<Status, client::Error> {
     let options = client::Options::new([address]).deadline(STATUS_MAX);
     Admin::new(environment.clone(), options)?.status().await
 }
 
-/// Whether the node at one address, and no other, is ready to serve, and why not; none if it does not say.
+/// Returns the readiness of the node at `address`, or `None` if it does not respond.
 pub async fn health_of(address: &str, environment: &Environment) -> Option<Health> {
     let options = client::Options::new([address]).deadline(STATUS_MAX);
     let admin = Admin::new(environment.clone(), options).ok()?;
@@ -237,14 +237,14 @@ pub async fn health_of(address: &str, environment: &Environment) -> Option<Healt
     answer.ok()?.json().ok()
 }
 
-/// What the node at one address counts and times of itself; none if it gives no answer.
+/// Returns the metrics page of the node at `address`, or `None` if it does not respond.
 pub async fn metrics_of(address: &str, environment: &Environment) -> Option<String> {
     let options = client::Options::new([address]).deadline(STATUS_MAX);
     let admin = Admin::new(environment.clone(), options).ok()?;
     admin.metrics().await.ok()
 }
 
-/// What an error of the client means to a person, and which exit code says so.
+/// Converts a client error into a message, a remedy and an exit code.
 #[must_use]
 pub fn explain(error: client::Error) -> Stopped {
     let code = error.code();
@@ -262,7 +262,7 @@ pub fn explain(error: client::Error) -> Stopped {
         (Exit::Unreachable, Code::NoLeader | Code::ReadUnconfirmed) => {
             "A majority of the voters must be up: seachange status shows who is."
         }
-        // A handshake that fails is no more to the client than a connection that does.
+        // The client reports a failed TLS handshake like any other failed connection.
         (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
             "Check --ca and --certificate: seachange cert show FILE says what a file holds."
         }
@@ -286,7 +286,8 @@ pub fn explain(error: client::Error) -> Stopped {
     Stopped::new(exit, error.to_string(), remedy).coded(code.name())
 }
 
-/// Why there is no answer, without what the client says of the outcome: for whoever knows more of that.
+/// Returns the cause of an error without the client's statement about the outcome, for callers that report the outcome
+/// themselves.
 #[must_use]
 pub fn reason(error: &client::Error) -> String {
     match error {
@@ -296,7 +297,8 @@ pub fn reason(error: &client::Error) -> String {
     }
 }
 
-/// As [`explain`], for a plan and what is sent ahead of it: that the cluster refuses it for what it says has an exit code of its own.
+/// Like [`explain`], for planning a change and the uploads that precede it. Uses a separate exit code if the cluster
+/// rejects the plan's content.
 #[must_use]
 pub fn explain_plan(error: client::Error) -> Stopped {
     let refused = matches!(

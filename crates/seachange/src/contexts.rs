@@ -1,4 +1,4 @@
-//! Named clusters, with who one is to each of them: what every client command goes by unless it is told otherwise.
+//! Contexts: named clusters with their credentials. Client commands use the current context unless it is overridden.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,49 +11,49 @@ use crate::durable_file;
 use crate::exit::Stopped;
 use crate::signing_in::Credentials;
 
-/// Names a context for one command.
+/// The flag that selects a context for one command.
 const FLAG: &str = "--context";
-/// The same as a variable.
+/// The environment variable equivalent to `--context`.
 const VARIABLE: &str = "SEACHANGE_CONTEXT";
-/// Says where a cluster is, without who one is to it.
+/// The environment variable that sets a cluster's addresses, without credentials.
 pub const AT: &str = "SEACHANGE_AT";
 
-/// A cluster, and who one is to it.
+/// A cluster's addresses and the credentials to use for it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
     /// HTTP addresses of its nodes.
     pub at: Vec<String>,
-    /// As `--ca`.
+    /// Equivalent to `--ca`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// As `--certificate`.
+    /// Equivalent to `--certificate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
-    /// As `--certificate-key`.
+    /// Equivalent to `--certificate-key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_key: Option<PathBuf>,
-    /// As `--token-file`.
+    /// Equivalent to `--token-file`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
 }
 
-/// All of them.
+/// The contents of the contexts file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Contexts {
-    /// The one that is used where none is named.
+    /// Name of the default context.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
-    /// By name.
+    /// The contexts, by name.
     pub contexts: BTreeMap<String, Context>,
 }
 
 impl Contexts {
-    /// Those in the file; none where there is no file.
+    /// Loads the contexts file. Returns an empty set if the file does not exist.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The file cannot be read or parsed.
     pub fn load() -> Result<Contexts, Stopped> {
         match path() {
             Some(path) => Contexts::load_from(&path),
@@ -75,10 +75,10 @@ impl Contexts {
         toml::from_str(text).map_err(|error| unreadable(error.to_string().trim_end().to_owned()))
     }
 
-    /// Writes them, whole or not at all.
+    /// Writes the contexts file atomically.
     ///
     /// # Errors
-    /// The disk failed, or there is no home directory.
+    /// The write failed, or there is no home directory.
     pub fn save(&self) -> anyhow::Result<()> {
         let path = path().ok_or_else(|| {
             let what = "there is no home directory to keep contexts in";
@@ -97,10 +97,10 @@ impl Contexts {
         Ok(durable_file::sync(&file.persist(path)?, path)?)
     }
 
-    /// The one of that name.
+    /// Returns the context with the given name.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no such context.
     pub fn named(&self, name: &str) -> Result<&Context, Stopped> {
         self.contexts.get(name).ok_or_else(|| {
             let what = format!("there is no context {name:?}");
@@ -110,7 +110,8 @@ impl Contexts {
 }
 
 impl Context {
-    /// What the command line does not say. Variables are for other clusters.
+    /// Fills in the credentials that the command line does not give. Environment variables are then ignored, because
+    /// they may be meant for another cluster.
     pub fn fill(&self, credentials: &mut Credentials) {
         let fill = |said: &mut Option<PathBuf>, own: &Option<PathBuf>| {
             if said.is_none() {
@@ -129,11 +130,12 @@ impl Context {
     }
 }
 
-/// The context that a command line goes by, the program first. One that says itself where the cluster is goes by none: the token of one cluster is
-/// not for another.
+/// Returns the context that applies to a command line. `words` starts with the program name.
+///
+/// No context applies if the addresses are given explicitly, so that one cluster's token is never sent to another.
 ///
 /// # Errors
-/// There is none of that name, two clusters are named, or they cannot be read.
+/// The context does not exist, both `--at` and `--context` are given, or the contexts file cannot be read.
 pub fn chosen(words: &[OsString]) -> Result<Option<Context>, Stopped> {
     let set = |variable: &str| std::env::var(variable).ok().filter(|value| !value.is_empty());
     let flag = value_of(words, FLAG);
@@ -157,7 +159,7 @@ pub fn chosen(words: &[OsString]) -> Result<Option<Context>, Stopped> {
     }
 }
 
-/// What is said with a flag, if it stands there.
+/// Returns the value of `flag` in the raw arguments, if it is present.
 #[must_use]
 pub fn value_of(words: &[OsString], flag: &str) -> Option<String> {
     let words = words.iter().map(|word| word.to_string_lossy());
@@ -235,7 +237,7 @@ mod tests {
         };
         let mut credentials = Credentials {
             certificate: Some("bob.crt".into()),
-            // As for every certificate on the command line.
+            // A certificate on the command line always sets this.
             without_variable: true,
             ..Credentials::default()
         };

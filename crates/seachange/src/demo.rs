@@ -1,4 +1,5 @@
-//! The demo: clusters of three processes that are changed under load, and a look from outside at what came of every single command.
+//! The demo: changes three-process clusters under load, and then verifies the outcome of every command from the
+//! outside.
 
 pub mod ledger;
 mod load;
@@ -21,27 +22,28 @@ use crate::watch::{Shown, Watch};
 
 pub use versions::{OPENING_BALANCE, Plan, report, run, tally};
 
-/// Nodes of a cluster of the demo.
+/// Number of nodes in each demo cluster.
 const NODES: usize = 3;
-/// Clients that send commands at the same time, each with a session of its own.
+/// Number of concurrent clients, each with its own session.
 const CLIENTS: usize = 64;
-/// What is counted to a switch after the new version answers, and kept away from steady state after a restart.
+/// Settling time. It counts as part of a switch after the new version becomes active, and is excluded from the steady
+/// state after a restart.
 const SETTLE: Duration = Duration::from_secs(1);
-/// How long a killed leader stays down.
+/// Downtime of a killed leader before it is restarted.
 const DOWN: Duration = Duration::from_secs(1);
-/// How long the nodes may take to come to the same index.
+/// Time limit for the nodes to reach the same index.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
-/// Rows asked for at once.
+/// Number of rows requested per page.
 const ROWS_MAX: usize = 1000;
 
-/// Starts the cluster.
+/// Starts a local cluster of `NODES` processes.
 async fn start(environment: &Environment) -> anyhow::Result<LocalCluster> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     output::progress(format!("starting {NODES} nodes, each a process with its own directory"));
     LocalCluster::start(&program, NODES, environment.clone()).await
 }
 
-/// Waits until the version of a change answers; gives the switch's index.
+/// Waits until a change's version is active. Returns the index of the switch.
 async fn switched(admin: &Admin, change: u64, environment: &Environment) -> anyhow::Result<u64> {
     let change = Watch::new(Shown::Nothing, environment)
         .until(admin, change, |change| change.switch_index.is_some())
@@ -49,7 +51,7 @@ async fn switched(admin: &Admin, change: u64, environment: &Environment) -> anyh
     change.switch_index.context("the change has no switch")
 }
 
-/// Waits until `done` says so of a change, or it is stuck.
+/// Waits until `done` returns true for a change, or the change is stuck.
 async fn follow(
     admin: &Admin,
     change: u64,
@@ -60,7 +62,7 @@ async fn follow(
     watch.until(admin, change, done).await
 }
 
-/// Kills the leader, and brings it back.
+/// Kills the leader, restarts it, and waits until it has caught up.
 async fn kill_leader(cluster: &mut LocalCluster, environment: &Environment) -> anyhow::Result<()> {
     let leader = cluster.leader().await?;
     output::progress(format!(
@@ -105,7 +107,7 @@ async fn wait_for_catch_up(cluster: &LocalCluster, node: usize, environment: &En
     }
 }
 
-/// Gives every row of a table to `take`, in the order of their keys.
+/// Calls `take` for every row of a table, in key order.
 async fn each_row(
     admin: &Admin,
     (application, table): (&str, &str),

@@ -1,4 +1,4 @@
-//! The data of a node that is no member any more: it stays for a set time, or until somebody deletes it.
+//! Retention of a removed node's data. The data is kept for a configured period, or else until it is deleted manually.
 
 use std::io;
 use std::path::Path;
@@ -7,33 +7,34 @@ use std::time::Duration;
 
 use environment::Disk;
 
-/// Says since when the node is no member, in milliseconds since the Unix epoch. It stays when the data goes: else the next start would
-/// find an empty directory, and join as a new node.
+/// Name of the marker file that contains the time of removal, in milliseconds since the Unix epoch.
+///
+/// The marker outlives the data. Otherwise, the next start would find an empty directory and join as a new node.
 const NOTE: &str = "removed";
 
-/// What a node writes there, beside `state` with or without a number behind it.
+/// The files and directories that a node creates, in addition to those whose names start with `state`.
 const NODES: [&str; 7] = ["identity", "notes", "fault", "log", "snapshots", "streams", "incoming"];
 
-/// What a start finds.
+/// The state of a data directory at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Found {
-    /// It may be a member.
+    /// The data has not been deleted, and the node may still be a member.
     Data,
-    /// It was a member, and its data is deleted.
+    /// The node was removed, and its data has been deleted.
     Deleted,
 }
 
-/// Deletes the data in a directory once its node has been no member for as long as it is `kept`.
+/// Deletes the data in a directory if its node was removed at least `kept` ago.
 ///
 /// # Errors
-/// The disk failed.
+/// A disk operation failed.
 pub fn look(disk: &Arc<dyn Disk>, data: &Path, kept: Option<Duration>, now_ms: u64) -> io::Result<Found> {
     let Some(since) = read(disk, data)? else {
         return Ok(Found::Data);
     };
     let kept = kept.map(|kept| u64::try_from(kept.as_millis()).unwrap_or(u64::MAX));
     let is_over = kept.is_some_and(|kept| now_ms.saturating_sub(since) >= kept);
-    // Whatever else lies there is not the node's.
+    // Any other files do not belong to the node, and must not be deleted.
     let is_nodes = |entry: &environment::Entry| {
         let name = entry.path.file_name().unwrap_or_default().to_string_lossy();
         NODES.contains(&&*name) || name.starts_with("state")
@@ -52,10 +53,10 @@ pub fn look(disk: &Arc<dyn Disk>, data: &Path, kept: Option<Duration>, now_ms: u
     Ok(Found::Deleted)
 }
 
-/// Notes that the node in that directory is no member since `now_ms`, unless it is noted already.
+/// Records that the node was removed at `now_ms`, unless a removal is already recorded.
 ///
 /// # Errors
-/// The disk failed.
+/// A disk operation failed.
 pub fn note(disk: &Arc<dyn Disk>, data: &Path, now_ms: u64) -> io::Result<()> {
     match read(disk, data)? {
         Some(_) => Ok(()),
@@ -70,7 +71,7 @@ fn read(disk: &Arc<dyn Disk>, data: &Path) -> io::Result<Option<u64>> {
     }
     let text = disk.read_whole(&path, 20)?;
     let since = str::from_utf8(&text).ok().and_then(|text| text.trim().parse().ok());
-    // Where it does not say since when, nothing is deleted.
+    // If the marker has no valid time, the retention period never starts.
     Ok(Some(since.unwrap_or(u64::MAX)))
 }
 

@@ -1,4 +1,4 @@
-//! Which node is slow, and why: every member's measures, taken twice, and what they say by fixed thresholds.
+//! Diagnoses slow nodes by scraping every member's metrics twice and comparing them with fixed thresholds.
 
 mod findings;
 mod scrape;
@@ -13,71 +13,71 @@ use crate::connection;
 pub use findings::{Cause, ELECTIONS_MAX, Finding, bytes, findings, remarks, time};
 pub use scrape::{Histogram, Scrape};
 
-/// What one member shows. What is not known is none.
+/// The measurements of one member. Unknown values are `None`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize)]
 pub struct Checked {
-    /// Its id.
+    /// The node's id.
     pub node: u64,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where it serves HTTP.
+    /// The node's HTTP address.
     pub http: String,
-    /// Whether it answered.
+    /// Whether the node responded.
     pub answers: bool,
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub leads: bool,
-    /// Why it does not apply, if it is parked.
+    /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
-    /// The reason that its readiness check fails.
+    /// The reason why the node's readiness check fails, if it does.
     pub not_ready: Option<String>,
-    /// Its fdatasyncs of the log.
+    /// Latency of `fdatasync` on the log.
     pub fsync: Option<Times>,
-    /// Its entries, applied.
+    /// Time to apply one entry.
     pub apply: Option<Times>,
-    /// Entries committed and not yet applied.
+    /// Number of entries that are committed but not yet applied.
     pub apply_lag_entries: Option<f64>,
-    /// For how many seconds it has applied nothing although entries waited.
+    /// Seconds for which the node applied nothing although entries were pending.
     pub apply_stood_seconds: Option<f64>,
-    /// Appends of the leader to it, until they were durable there.
+    /// Latency of the leader's appends to this node, including the node's sync.
     pub append: Option<Times>,
-    /// Heartbeats of the leader to it, until they were answered: no disk is part of that.
+    /// Round-trip time of the leader's heartbeats to this node. It involves no disk I/O.
     pub heartbeat: Option<Times>,
-    /// Whether it answered the leader when that last talked to it.
+    /// Whether the node responded to the leader's most recent request.
     pub reached_by_leader: Option<bool>,
-    /// Bytes free on its disk.
+    /// Free disk space.
     pub disk_free_bytes: Option<f64>,
-    /// Bytes of its disk.
+    /// Total disk size.
     pub disk_total_bytes: Option<f64>,
-    /// Seconds between its clock and what most voters' clocks show.
+    /// Offset of the node's clock from the clocks of most voters.
     pub clock_off_seconds: Option<f64>,
-    /// Elections that it saw in the last ten minutes.
+    /// Number of elections that the node saw in the last ten minutes.
     pub elections: u64,
     /// Milliseconds by which log time is ahead of the clocks.
     pub log_ahead_ms: u64,
-    /// Memory that it holds.
+    /// Resident memory of the process.
     pub memory_bytes: Option<f64>,
 }
 
-/// How long something took.
+/// A latency summary.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Times {
-    /// Half of them took at most so long.
+    /// The median.
     pub p50_seconds: f64,
-    /// 99 of 100 did.
+    /// The 99th percentile.
     pub p99_seconds: f64,
-    /// How many they are.
+    /// Number of samples.
     pub count: f64,
-    /// They are all since the node's start, because none came between the two looks.
+    /// Whether the samples cover the node's whole uptime, because there were none between the two scrapes.
     pub since_start: bool,
 }
 
-/// With fewer than these, p99 is the one slowest.
+/// With fewer samples than this, p99 is simply the slowest sample.
 const COUNT_MIN: f64 = 20.0;
-/// What is old, or was the slowest of few, counts from so many thresholds on.
+/// Factor by which p99 must exceed the threshold to count when the samples are old or few.
 const FAR_PAST: f64 = 10.0;
 
 impl Times {
-    /// How long it took, for people, if that is more than a threshold: p99, or p50 of few.
+    /// Returns the formatted latency if it exceeds the threshold. Uses p99, or p50 if there are few samples.
     #[must_use]
     pub fn past(&self, threshold_seconds: f64) -> Option<String> {
         let (p50, p99) = (self.p50_seconds, self.p99_seconds);
@@ -92,14 +92,14 @@ impl Times {
     }
 }
 
-/// What a member gave in one round.
+/// One member's responses in one round of scraping.
 struct Answer {
     status: Option<Status>,
     scrape: Option<Scrape>,
     not_ready: Option<String>,
 }
 
-/// Looks at every member of `status`'s cluster, twice with `between` in between.
+/// Scrapes every member of the cluster twice, with a pause of `between`.
 pub async fn check(environment: &Environment, status: &Status, between: Duration) -> Vec<Checked> {
     let before = round(environment, status).await;
     environment.sleep(between).await;
@@ -125,7 +125,7 @@ async fn round(environment: &Environment, of: &Status) -> Vec<Answer> {
     let asked = of.members.iter().map(|member| async {
         let address = &member.http_address;
         let status = connection::status_of(address, environment).await;
-        // Another node may have its address by now.
+        // Another node may be using the member's address by now.
         let status = status.filter(|status| connection::is_of(status, member, &of.cluster));
         let (scrape, health) = match &status {
             Some(_) => futures::join!(
@@ -143,7 +143,7 @@ async fn round(environment: &Environment, of: &Status) -> Vec<Answer> {
     futures::future::join_all(asked).await
 }
 
-/// What a member says of itself.
+/// Builds a report from a member's own status and metrics.
 fn of_itself(member: &Member, before: &Answer, after: &Answer, between: Duration) -> Checked {
     let scrape = after.scrape.as_ref();
     let value = |name: &str| scrape.and_then(|scrape| scrape.value(name, &[]));
@@ -175,7 +175,7 @@ fn of_itself(member: &Member, before: &Answer, after: &Answer, between: Duration
     }
 }
 
-/// What the leader says of a member.
+/// Adds the leader's measurements of a member to its report.
 fn of_leader(checked: &mut Checked, before: Option<&Scrape>, after: &Scrape) {
     let peer = checked.node.to_string();
     let labels = [("peer", peer.as_str())];
@@ -186,7 +186,7 @@ fn of_leader(checked: &mut Checked, before: Option<&Scrape>, after: &Scrape) {
         .map(|reached| reached > 0.0);
 }
 
-/// What came between two looks; all since the start where nothing did.
+/// Summarizes the samples between two scrapes, or all samples since startup if there were none.
 fn recent(before: Option<&Scrape>, after: &Scrape, name: &str, labels: &[(&str, &str)]) -> Option<Times> {
     let all = after.histogram(name, labels);
     let between = before.map(|before| all.since(&before.histogram(name, labels)));

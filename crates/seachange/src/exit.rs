@@ -1,26 +1,26 @@
-//! How a command ends: what its exit code says, and what its error tells a person.
+//! Exit codes and error messages of the CLI.
 
 use std::fmt;
 use std::process::ExitCode;
 
 use serde_json::json;
 
-/// What the exit code says.
+/// The exit code of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// 0: done.
+    /// 0: success.
     Done,
-    /// 1: refused, or failed; nothing that was asked for was done, or it is said what was.
+    /// 1: the request was rejected or failed. Nothing was done, unless the message says otherwise.
     Failed,
-    /// 2: the command line cannot be understood.
+    /// 2: invalid usage.
     Usage,
     /// 3: no node could be reached.
     Unreachable,
-    /// 4: it may have been done, and that could not be learnt.
+    /// 4: the outcome is unknown; the request may have taken effect.
     OutcomeUnknown,
     /// 5: a dry run has warnings.
     Warnings,
-    /// 6: an installation or upgrade is refused as it stands, or would be.
+    /// 6: an installation or upgrade was rejected, or would be.
     Blocked,
 }
 
@@ -37,7 +37,7 @@ impl Exit {
         }
     }
 
-    /// The code of an error that has none of its own.
+    /// Returns the default error code for this exit code.
     fn name(self) -> &'static str {
         match self {
             Exit::Done => "done",
@@ -57,33 +57,33 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a command stopped: what and why on the first line, what to do on the next.
+/// An error that ends a command. It is displayed with the cause on the first line and the remedy on the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stopped {
-    /// What the exit code says.
+    /// The process exit code.
     pub exit: Exit,
-    /// What programs go by: a code of the public API, or one of the command line's own.
+    /// The machine-readable error code, from the public API or specific to the CLI.
     pub code: &'static str,
-    /// What happened, and why.
+    /// A description of what failed, and why.
     pub what: String,
-    /// What to do about it; empty if the first line says it.
+    /// The suggested fix. Empty if the description already includes it.
     pub remedy: String,
 }
 
 impl Stopped {
-    /// Refused or failed.
+    /// Creates an error with the exit code [`Exit::Failed`].
     #[must_use]
     pub fn failed(what: impl Into<String>, remedy: impl Into<String>) -> Stopped {
         Stopped::new(Exit::Failed, what, remedy)
     }
 
-    /// The command line cannot be understood.
+    /// Creates an error with the exit code [`Exit::Usage`].
     #[must_use]
     pub fn usage(what: impl Into<String>, remedy: impl Into<String>) -> Stopped {
         Stopped::new(Exit::Usage, what, remedy)
     }
 
-    /// With any exit code.
+    /// Creates an error with the given exit code.
     #[must_use]
     pub fn new(exit: Exit, what: impl Into<String>, remedy: impl Into<String>) -> Stopped {
         Stopped {
@@ -94,7 +94,7 @@ impl Stopped {
         }
     }
 
-    /// With a code of its own.
+    /// Sets the machine-readable error code.
     #[must_use]
     pub fn coded(mut self, code: &'static str) -> Stopped {
         self.code = code;
@@ -114,14 +114,14 @@ impl fmt::Display for Stopped {
 
 impl std::error::Error for Stopped {}
 
-/// What the exit code of a command that ended with `error` says.
+/// Returns the exit code for a command that ended with `error`.
 #[must_use]
 pub fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
         if let Some(stopped) = cause.downcast_ref::<Stopped>() {
             return stopped.exit;
         }
-        // Whoever read our output has enough of it, as `head` does.
+        // The reader of the output has closed the pipe, as `head` does. That is not a failure.
         if let Some(io) = cause.downcast_ref::<std::io::Error>()
             && io.kind() == std::io::ErrorKind::BrokenPipe
         {
@@ -131,8 +131,8 @@ pub fn exit_of(error: &anyhow::Error) -> Exit {
     Exit::Failed
 }
 
-/// An error for programs, as `--json` asks for it: one object with the stable `code`, the exit code, `detail` (what
-/// happened, and why) and, if there is one, `remedy` (what to do).
+/// Formats an error for `--json`: an object with the stable `code`, the exit code, `detail` (what failed, and why) and,
+/// if there is one, `remedy` (what to do).
 #[must_use]
 pub fn to_json(error: &anyhow::Error) -> serde_json::Value {
     let exit = exit_of(error);

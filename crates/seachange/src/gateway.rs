@@ -1,4 +1,5 @@
-//! What stands behind a gateway's edge in the place of a node: it knows which cluster serves, and where, and nothing else.
+//! The backend of a gateway's edge, used instead of a node. It only tracks which cluster is serving and at which
+//! addresses.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,18 +22,18 @@ use tracing::{info, warn};
 use crate::connection::explain;
 use crate::exit::Stopped;
 
-/// How often is looked who serves.
+/// Interval for polling which cluster is serving.
 const LOOK: Duration = Duration::from_millis(500);
-/// How long that may take.
+/// Timeout for each polling request.
 const LOOK_MAX: Duration = Duration::from_secs(2);
-/// Clusters that may have taken over one from another.
+/// Maximum length of a chain of takeovers to follow.
 const HOPS_MAX: usize = 8;
 
-/// The cluster that serves, as a gateway knows it.
+/// A gateway's view of the serving cluster.
 #[derive(Clone)]
 pub struct Gateway {
     environment: Environment,
-    /// The nodes that it was told of.
+    /// The configured node addresses.
     to: Vec<String>,
     known: Arc<RwLock<Known>>,
 }
@@ -40,15 +41,15 @@ pub struct Gateway {
 #[derive(Default)]
 struct Known {
     catalog: Arc<Catalog>,
-    /// Why nobody is known to serve.
+    /// The error from the last poll, if it failed.
     trouble: Option<String>,
 }
 
 impl Gateway {
-    /// Finds it.
+    /// Discovers the serving cluster.
     ///
     /// # Errors
-    /// No node answers.
+    /// No node responded, or the gateway's credentials were rejected.
     pub async fn find(to: &[String], environment: &Environment) -> anyhow::Result<Gateway> {
         let gateway = Gateway {
             environment: environment.clone(),
@@ -66,7 +67,7 @@ impl Gateway {
         Ok(gateway)
     }
 
-    /// Follows who serves.
+    /// Polls for the serving cluster forever.
     pub async fn follow(self) {
         loop {
             self.environment.sleep(LOOK).await;
@@ -84,13 +85,13 @@ impl Gateway {
     async fn look(&self) -> Result<(), client::Error> {
         let known = self.catalog();
         let mut addresses = self.to.clone();
-        // The nodes that were given may be gone by now.
+        // The configured nodes may no longer exist.
         let successor = known.cluster.service.successor();
         addresses.extend(successor.into_iter().flat_map(|fence| fence.addresses.clone()));
         for _ in 0..HOPS_MAX {
             let options = Options::new(addresses.clone()).named("gateway").deadline(LOOK_MAX);
             let admin = Admin::new(self.environment.clone(), options)?;
-            // A cluster without a leader cannot say it, and is waited for.
+            // A cluster without a leader cannot report a handover. The gateway then waits for that cluster.
             if let Ok(record) = admin.handover().await
                 && record.served_by == ServedBy::Another
             {
@@ -220,7 +221,7 @@ impl Overview for Gateway {
             cluster: known.catalog.cluster.id,
             role: Role::Follower,
             term: Term(0),
-            // Who does is that cluster's affair.
+            // This id is a placeholder. The serving cluster tracks its real leader.
             leader: known.trouble.is_none().then_some(NodeId(0)),
             last: Index(0),
             committed: Index(0),

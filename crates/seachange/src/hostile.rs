@@ -1,5 +1,4 @@
-//! What an operator writes by hand, with every mistake: configuration files, addresses, and whole command lines; and the files of
-//! commands that programs give.
+//! Property tests with malformed input: configuration files, addresses, command lines and payload files.
 
 use std::ffi::OsString;
 use std::io::{Cursor, Write};
@@ -18,7 +17,7 @@ const CONFIG: &str = "name = \"a\"\ndata = \"./data\"\nhttp = \"127.0.0.1:7070\"
     join = \"node-1.example:7071\"\nlog = \"info,node=debug\"\nlog_json = true\n[limits]\nlog_segment_bytes = 67108864\n\
     cache_bytes = 16777216\n";
 
-/// One file in each format and packing.
+/// Returns one sample file for each format and compression.
 fn files() -> Vec<Vec<u8>> {
     let table = "\u{feff}date,delay,\"in, out\"\n2001,66.0,a\n\"two\nlines\",,\"\"\"b\"\"\"\n".as_bytes();
     let mut gzipped = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -76,7 +75,7 @@ proptest! {
     ])) {
         let words: Vec<OsString> = bytes.split(|byte| *byte == b'\n').map(|word| OsString::from_vec(word.to_vec())).collect();
         let _ = Wanted::by(&words);
-        // Only understood, never run.
+        // The arguments are only parsed, never run.
         let _ = Arguments::command().try_get_matches_from(&words);
     }
 }

@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM as an error, so that what was started is taken down on the way out.
+//! Turns Ctrl-C and SIGTERM into errors, so that a command cleans up as it unwinds.
 
 use std::future::Future;
 
@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit::Stopped;
 
-/// Ctrl-C and SIGTERM, each time that one comes. From the first listening on they no longer end the process by themselves.
+/// A listener for Ctrl-C and SIGTERM. Once a listener has been created, these signals no longer terminate the process.
 #[derive(Debug)]
 pub struct Interrupts {
     interrupt: Signal,
@@ -16,10 +16,10 @@ pub struct Interrupts {
 }
 
 impl Interrupts {
-    /// Begins to listen.
+    /// Starts listening for the signals.
     ///
     /// # Errors
-    /// The system gives no signals.
+    /// The signal handlers cannot be installed.
     pub fn listen() -> anyhow::Result<Interrupts> {
         Ok(Interrupts {
             interrupt: signal(SignalKind::interrupt()).context("cannot listen for signals")?,
@@ -27,7 +27,7 @@ impl Interrupts {
         })
     }
 
-    /// Ends when the process is asked to stop, for the first time or again.
+    /// Waits for the next signal.
     pub async fn next(&mut self) {
         futures::select_biased! {
             _ = self.interrupt.recv().fuse() => {}
@@ -36,19 +36,20 @@ impl Interrupts {
     }
 }
 
-/// Ends when the process is asked to stop.
+/// Waits until the process receives Ctrl-C or SIGTERM.
 ///
 /// # Errors
-/// The system gives no signals.
+/// The signal handlers cannot be installed.
 pub async fn interrupted() -> anyhow::Result<()> {
     Interrupts::listen()?.next().await;
     Ok(())
 }
 
-/// Does `work`, unless the process is asked to stop before it is done; `work` is then dropped with all it holds.
+/// Runs `work` until it completes or the process is interrupted. On an interrupt, `work` is dropped, which releases its
+/// resources.
 ///
 /// # Errors
-/// Those of `work`, and the interruption.
+/// `work` failed, or the process was interrupted.
 pub async fn unless_interrupted<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let work = work.fuse();
     let stop = interrupted().fuse();

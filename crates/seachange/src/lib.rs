@@ -1,4 +1,4 @@
-//! The one binary of Seachange, as a library: the parts put together, and the commands around them.
+//! The Seachange binary as a library: node assembly, the embedding API and the CLI commands.
 
 pub mod acknowledgements;
 pub mod assemble;

@@ -1,4 +1,4 @@
-//! A cluster of child processes on this machine, for `demo`, `bench` and the tests.
+//! A cluster of child processes on the local machine, for `demo`, `bench` and the tests.
 
 mod node;
 mod secured;
@@ -16,37 +16,39 @@ use crate::connection;
 pub use node::LocalNode;
 pub use secured::certify;
 
-/// How long the whole cluster may take to have all its voters, and a node to be ready.
+/// Time limit for a node to become ready, and for all nodes to become voters.
 const START_MAX: Duration = Duration::from_secs(30);
-/// How long a node that is started again waits for its port.
+/// Time limit for a restarted node's port to become free.
 const PORT_MAX: Duration = Duration::from_secs(10);
-/// And how long it waits between two tries.
+/// Pause between attempts to bind the port.
 const PORT_PAUSE: Duration = Duration::from_millis(200);
-/// How often is looked whether something has come.
+/// Poll interval while waiting for the nodes.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Nodes that end with this value, or with the process that holds it, however that ends.
+/// A cluster of child processes. The nodes exit when this value is dropped or when the parent process exits for any
+/// reason.
 #[derive(Debug)]
 pub struct LocalCluster {
     nodes: Vec<LocalNode>,
     environment: Environment,
-    // Declared last, so that the nodes are gone when the directory goes.
+    // Declared last, so that the nodes are dropped before their directory is deleted.
     _directory: tempfile::TempDir,
 }
 
 impl LocalCluster {
-    /// Starts `count` nodes of the binary at `program`, each in a separate directory, and waits until all vote and are ready.
+    /// Starts `count` nodes of the binary at `program`, each in its own directory, and waits until all are ready
+    /// voters.
     ///
     /// # Errors
-    /// A node did not start, or did not join in time; the error holds the end of its log.
+    /// A node did not start, or did not join in time. The error includes the end of its log.
     pub async fn start(program: &Path, count: usize, environment: Environment) -> anyhow::Result<LocalCluster> {
         LocalCluster::start_with(program, count, &[], environment).await
     }
 
-    /// As [`LocalCluster::start`], with more flags of `serve` for every node.
+    /// Like [`LocalCluster::start`], but passes additional `serve` flags to every node.
     ///
     /// # Errors
-    /// As there.
+    /// See [`LocalCluster::start`].
     pub async fn start_with(
         program: &Path,
         count: usize,
@@ -76,19 +78,19 @@ impl LocalCluster {
         self._directory.path().join(node::name_of(number))
     }
 
-    /// The nodes, in the order in which they were started.
+    /// Returns the nodes, in the order in which they were started.
     #[must_use]
     pub fn nodes(&self) -> &[LocalNode] {
         &self.nodes
     }
 
-    /// The HTTP addresses of all nodes.
+    /// Returns the HTTP addresses of all nodes.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.http().to_owned()).collect()
     }
 
-    /// What each node that runs says of itself; none for one that gives no answer.
+    /// Returns the status of each node, or `None` for a node that does not respond.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
         let asked = self
             .nodes
@@ -129,16 +131,16 @@ impl LocalCluster {
         health.into_iter().all(|health| health.is_some_and(|health| health.ok))
     }
 
-    /// The ends of all nodes' logs, for an error.
+    /// Returns the end of every node's log, for use in an error message.
     #[must_use]
     pub fn log_ends(&self) -> String {
         self.nodes.iter().map(LocalNode::log_end).collect()
     }
 
-    /// The place in [`LocalCluster::nodes`] of the node that leads.
+    /// Returns the position of the leader in [`LocalCluster::nodes`].
     ///
     /// # Errors
-    /// No node said within the time allowed that it leads.
+    /// No node became the leader in time.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         let deadline = self.environment.clock.now() + START_MAX;
         loop {
@@ -162,52 +164,52 @@ impl LocalCluster {
         }
     }
 
-    /// Ends a node with SIGKILL.
+    /// Kills a node with SIGKILL.
     ///
     /// # Errors
-    /// The system refused.
+    /// The process could not be killed or waited for.
     pub fn kill(&mut self, number: usize) -> anyhow::Result<()> {
         self.nodes[number].kill()
     }
 
-    /// Asks a node to stop as an operator would, and gives how it ended.
+    /// Stops a node gracefully, and returns its exit status.
     ///
     /// # Errors
-    /// It does not end.
+    /// The node did not exit in time.
     pub async fn stop_node(&mut self, number: usize) -> anyhow::Result<ExitStatus> {
         self.nodes[number].ask_to_stop();
         self.nodes[number].wait_for_end(&self.environment).await
     }
 
-    /// Waits until a node has ended by itself, and gives how.
+    /// Waits for a node to exit without being stopped, and returns its exit status.
     ///
     /// # Errors
-    /// It does not end.
+    /// The node did not exit in time.
     pub async fn ended(&mut self, number: usize) -> anyhow::Result<ExitStatus> {
         self.nodes[number].wait_for_end(&self.environment).await
     }
 
-    /// The next time that node is started, it is this binary.
+    /// Sets the binary that the node uses from its next start.
     pub fn set_program(&mut self, number: usize, program: &Path) {
         self.nodes[number].set_program(program);
     }
 
-    /// The next time that node is started, it has these flags too.
+    /// Adds flags that the node uses from its next start.
     pub fn add_flags(&mut self, number: usize, flags: Vec<String>) {
         self.nodes[number].add_flags(flags);
     }
 
-    /// Starts a node that was ended again, at its old addresses and on its old directory.
+    /// Restarts a stopped node with the same addresses and data directory.
     ///
     /// # Errors
-    /// It did not start.
+    /// The node did not start.
     pub async fn restart(&mut self, number: usize) -> anyhow::Result<()> {
         let environment = &self.environment;
         let deadline = environment.clock.now() + PORT_MAX;
         let node = &mut self.nodes[number];
         loop {
             match node.restart(environment).await {
-                // While it was down, somebody's connection may have been given its port.
+                // While the node was down, its port may have been assigned to an outgoing connection.
                 Err(_) if node.port_was_taken() && environment.clock.now() < deadline => {
                     node.wait_for_end(environment).await?;
                     environment.sleep(PORT_PAUSE).await;
@@ -217,11 +219,11 @@ impl LocalCluster {
         }
     }
 
-    /// Waits until every node has applied the same index and it is at least `index`, and gives what they say of
-    /// themselves at that moment. Only for a cluster that takes no more commands.
+    /// Waits until all nodes have applied the same index, which must be at least `index`, and returns their statuses.
+    /// The cluster must not be receiving commands.
     ///
     /// # Errors
-    /// They did not within `limit`.
+    /// The nodes did not converge within `limit`.
     pub async fn wait_until_equal(&self, index: u64, limit: Duration) -> anyhow::Result<Vec<Status>> {
         let deadline = self.environment.clock.now() + limit;
         loop {
@@ -249,7 +251,7 @@ impl LocalCluster {
         }
     }
 
-    /// Stops all nodes as an operator would, and waits for them.
+    /// Stops all nodes gracefully, and waits for them to exit.
     pub async fn stop(mut self) {
         for node in &mut self.nodes {
             node.ask_to_stop();

@@ -1,5 +1,5 @@
-//! The way of a serving node's lines to standard error: a queue and a thread of its own. A reader that is slow, stuck or
-//! gone costs lines of the log, never the node's work.
+//! Non-blocking logging for a serving node. Lines are queued, and a dedicated thread writes them to standard error. If
+//! the reader is slow, stuck or gone, lines are dropped and the node keeps working.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::VecDeque;
@@ -12,31 +12,31 @@ use environment::{Clock, Environment};
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;
 
-/// Bytes of lines that wait to be written. What comes beyond them is dropped.
+/// Maximum size of the queued lines. Further lines are dropped.
 const WAITING_BYTES_MAX: usize = 1 << 20;
-/// How long a process that ends waits for its last lines to be written.
+/// Time limit for writing the remaining lines when the process exits.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
-/// The pause before a terminal or pipe that takes nothing without blocking is tried again.
+/// Pause before retrying a write that returned `WouldBlock`.
 const TRY_AGAIN: Duration = Duration::from_millis(20);
 
-/// The log of this process, once it serves.
+/// The process-wide log, set when the node starts.
 static RUNNING: OnceLock<Log> = OnceLock::new();
 
-/// Takes lines and never blocks. Cloning shares it.
+/// A handle to the log queue. Adding a line never blocks. Clones share the same queue.
 #[derive(Clone)]
 pub struct Log(Arc<Shared>);
 
 struct Shared {
     queue: Mutex<Queue>,
-    /// A line has come, or all are written.
+    /// Signalled when a line is queued, and when all lines have been written.
     changed: Condvar,
     dropped: Counter,
     clock: Arc<dyn Clock>,
     json: bool,
 }
 
-/// Starts the log of this process: from now on its panics and its last words go through it as well. `json` is how the
-/// lines are written that come from here.
+/// Starts the process-wide log. From then on, panic messages and the final error also go through it. `json` selects the
+/// format of the lines that this module generates itself.
 #[must_use]
 pub fn start(environment: &Environment, json: bool) -> Log {
     let log = Log::new(environment.clock.clone(), json);
@@ -46,7 +46,7 @@ pub fn start(environment: &Environment, json: bool) -> Log {
     let writer = log.clone();
     environment.spawn_worker("log", async move { writer.write_to(&mut io::stderr()) });
     let panics = log.clone();
-    // The one that std brings writes to standard error by itself, and stands still with it.
+    // The default panic hook writes directly to standard error, and would block if that is stuck.
     std::panic::set_hook(Box::new(move |panic| {
         let thread = std::thread::current();
         let mut text = format!("thread '{}' {panic}", thread.name().unwrap_or("<unnamed>"));
@@ -59,19 +59,19 @@ pub fn start(environment: &Environment, json: bool) -> Log {
     log
 }
 
-/// The log of this process, if it has one.
+/// Returns the process-wide log, if it has been started.
 #[must_use]
 pub fn running() -> Option<Log> {
     RUNNING.get().cloned()
 }
 
-/// How many lines could not be written so far.
+/// Returns the number of lines dropped so far.
 #[must_use]
 pub fn lines_dropped() -> u64 {
     RUNNING.get().map_or(0, |log| log.0.dropped.get())
 }
 
-/// Waits until all lines are written; not for long if nobody reads them. To be called before the process ends.
+/// Waits until all queued lines are written, for at most `FLUSH_MAX`. Call this before the process exits.
 pub fn flush() {
     if let Some(log) = RUNNING.get() {
         log.flush(FLUSH_MAX);
@@ -89,7 +89,7 @@ impl Log {
         }))
     }
 
-    /// Takes a line, with its end, or drops and counts it.
+    /// Queues a line, which must include its newline. If the queue is full, drops the line and counts it.
     pub fn add(&self, line: Vec<u8>) {
         if !self.0.queue.lock().add(line) {
             self.0.dropped.increment();
@@ -103,7 +103,7 @@ impl Log {
         self.0.changed.wait_while_for(&mut queue, unwritten, limit);
     }
 
-    /// Writes what comes, for ever.
+    /// Writes queued lines forever.
     fn write_to(&self, out: &mut impl Write) {
         loop {
             let next = self.next();
@@ -143,7 +143,7 @@ impl Log {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) => line = &line[count..],
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // Whoever shares the terminal may have told it not to block.
+                // Another process that shares the terminal may have made it non-blocking.
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     self.0.changed.wait_for(&mut self.0.queue.lock(), TRY_AGAIN);
                 }
@@ -153,7 +153,7 @@ impl Log {
         Ok(())
     }
 
-    /// A line of our own, like those of the log but past its filter.
+    /// Formats a message like a regular log line. It bypasses the log filter.
     fn line_of(&self, level: &str, text: &str) -> Vec<u8> {
         let now = UNIX_EPOCH + Duration::from_millis(self.0.clock.wall_ms());
         let now = humantime::format_rfc3339_micros(now);
@@ -169,7 +169,7 @@ impl Log {
     }
 }
 
-/// One call is one line, as tracing makes them.
+/// Treats each `write` call as one line, which is how `tracing` writes.
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.add(line.to_vec());
@@ -185,25 +185,25 @@ impl Write for Log {
 struct Queue {
     lines: VecDeque<Vec<u8>>,
     bytes: usize,
-    /// There was no room for a line. None is taken until those before it are written, so that the gap is one, and is told
-    /// of where it is.
+    /// Whether a line was dropped for lack of space. No line is accepted until the queue has drained, so that there is
+    /// a single gap and it is reported at the right position.
     full: bool,
-    /// Lines that were dropped and not yet told of.
+    /// Number of dropped lines that have not been reported yet.
     untold: u64,
-    /// One is being written.
+    /// Whether a line is being written.
     writing: bool,
 }
 
-/// What is written next.
+/// The next item to write.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
     Line(Vec<u8>),
-    /// That so many lines are missing here.
+    /// A notice that this many lines were dropped at this position.
     Gap(u64),
 }
 
 impl Queue {
-    /// Whether there was room.
+    /// Queues a line. Returns `false` if it was dropped.
     fn add(&mut self, line: Vec<u8>) -> bool {
         if self.full || self.bytes + line.len() > WAITING_BYTES_MAX {
             self.full = true;
@@ -222,7 +222,8 @@ impl Queue {
     }
 
     fn next(&mut self) -> Option<Next> {
-        // The lines before a gap come first. Those that were lost in writing are told of with the next that comes.
+        // After an overflow, the gap is reported once the earlier lines are written. After a write error, it is
+        // reported before the next line.
         if self.untold > 0 && self.full == self.lines.is_empty() {
             self.full = false;
             return Some(Next::Gap(std::mem::take(&mut self.untold)));
@@ -230,11 +231,11 @@ impl Queue {
         self.take().map(Next::Line)
     }
 
-    /// What could not be written is told of later; gives how many lines were lost by that.
+    /// Records a failed write so that it is reported later. Returns the number of lines newly lost.
     fn lost(&mut self, what: &Next) -> u64 {
         let (told_before, lost) = match what {
             Next::Line(_) => (0, 1),
-            // The line that it was to be told with would be lost too, and is not tried.
+            // The line that would follow the notice would fail as well, so it is dropped without an attempt.
             Next::Gap(count) => (*count, u64::from(self.take().is_some())),
         };
         self.untold += told_before + lost;
@@ -246,7 +247,7 @@ impl Queue {
 mod tests {
     use super::*;
 
-    /// Takes what it is told to take: so many writes, then errors of a kind.
+    /// A writer that returns the scripted results in order, and then accepts everything.
     struct Reader {
         text: Vec<u8>,
         answers: VecDeque<io::Result<usize>>,
@@ -268,7 +269,7 @@ mod tests {
         Log::new(environment::real::environment().clock, false)
     }
 
-    /// Writes all that waits, and gives it without the times.
+    /// Writes all queued lines, and returns them without their timestamps.
     fn written(log: &Log, answers: Vec<io::Result<usize>>) -> Vec<String> {
         let mut reader = Reader {
             text: Vec::new(),

@@ -1,13 +1,13 @@
-//! What to say of a log whose time is ahead of the clocks.
+//! The warning shown when log time is ahead of the clocks.
 
 use std::time::Duration;
 
-/// By so much a log may be ahead without a word: clocks that are synchronised differ by less.
+/// Offset above which the warning is shown. Synchronised clocks differ by less.
 const AHEAD_MS_MAX: u64 = 5_000;
-/// What is ahead by one second is made good in so many: log time goes on a tenth slower than the clocks.
+/// Seconds needed to recover each second of offset. While it is ahead, log time runs 10% slower than the clocks.
 const MADE_GOOD_IN: u32 = 10;
 
-/// For people; none where it is not ahead.
+/// Returns the warning, or `None` if log time is not noticeably ahead.
 #[must_use]
 pub fn ahead(ahead_ms: u64) -> Option<String> {
     if ahead_ms <= AHEAD_MS_MAX {

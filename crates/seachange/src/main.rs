@@ -1,4 +1,4 @@
-//! The one binary of Seachange; see `seachange --help`.
+//! The Seachange binary. See `seachange --help`.
 
 mod allocator;
 
@@ -26,7 +26,8 @@ fn main() -> ExitCode {
         }
     };
     let result = runtime.block_on(async { arguments.run(environment::real::environment()).await });
-    // Workers may be in the middle of a read that never ends, such as that of standard input: nobody waits for them.
+    // Workers may be blocked in a read that never returns, for example on standard input, so the shutdown does not wait
+    // for them.
     runtime.shutdown_background();
     let exit = match result {
         Ok(()) => Exit::Done,
@@ -42,8 +43,8 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Tasks run on half of the processors. The applier, the log and readers have threads of their own, and a worker that is
-/// woken only to look for work takes more from them than it spares.
+/// Builds the runtime with workers for half of the processors. The applier, the log and the readers have their own
+/// threads, and waking additional idle workers would cost them more CPU time than it saves.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     tokio::runtime::Builder::new_multi_thread()

@@ -1,7 +1,7 @@
-//! Lines for people and for programs. A reader that went away is an error here, not a panic.
+//! Text and JSON output. A closed pipe is returned as an error instead of causing a panic.
 //!
-//! Whatever goes to people passes [`escaped`]: text that users and applications gave cannot steer the terminal. Within a line, a cell
-//! or a value it cannot begin a line of its own either.
+//! All text output passes through [`escaped`], so that text from users and applications cannot control the terminal.
+//! Inside a line, a cell or a value, such text cannot start a new line either.
 
 mod object;
 
@@ -18,18 +18,18 @@ use crate::exit;
 use crate::log;
 use crate::style::{self, Mark};
 
-/// Writes a line, or several, to standard output.
+/// Writes escaped text and a newline to standard output.
 ///
 /// # Errors
-/// Standard output is gone.
+/// Standard output is closed.
 pub fn line(text: impl AsRef<str>) -> anyhow::Result<()> {
     exactly(&escaped(text.as_ref()))
 }
 
-/// Writes our own text as it is.
+/// Writes trusted text and a newline to standard output, without escaping.
 ///
 /// # Errors
-/// Standard output is gone.
+/// Standard output is closed.
 pub fn exactly(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
@@ -38,10 +38,10 @@ pub fn exactly(text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes bytes as they are, without a line's end.
+/// Writes raw bytes to standard output, without a newline.
 ///
 /// # Errors
-/// Standard output is gone.
+/// Standard output is closed.
 pub fn bytes(bytes: &[u8]) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(bytes)?;
@@ -52,13 +52,13 @@ pub fn bytes(bytes: &[u8]) -> anyhow::Result<()> {
 /// Writes a value as one line of JSON to standard output.
 ///
 /// # Errors
-/// Standard output is gone.
+/// Standard output is closed.
 pub fn json(value: &impl Serialize) -> anyhow::Result<()> {
     exactly(&serde_json::to_string(value)?)
 }
 
-/// Writes a line about the progress to standard error, where it does not mix with the result. That nobody reads it is
-/// no error. A process that serves writes it through its log, which never blocks.
+/// Writes a progress message to standard error, so that it does not mix with the result. Write errors are ignored. A
+/// serving process writes the message through its non-blocking log.
 pub fn progress(text: impl AsRef<str>) {
     if let Some(log) = log::running() {
         return log.add(format!("{}\n", text.as_ref()).into_bytes());
@@ -67,12 +67,13 @@ pub fn progress(text: impl AsRef<str>) {
     let _ = writeln!(out, "{}", escaped(text.as_ref()));
 }
 
-/// The text with control characters written as in JSON, apart from ends of lines and tabs; colours of ours become real.
+/// Escapes control characters as in JSON, except newlines and tabs. Converts our own colour markers into terminal
+/// escape sequences.
 pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
     escape(text, |character| matches!(character, '\n' | '\t'))
 }
 
-/// The same, as part of one line: ends of lines and tabs are written as in JSON too.
+/// Escapes control characters as in JSON, including newlines and tabs, for text inside a line.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
@@ -91,7 +92,7 @@ fn escape(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
         if let Some(behind) = rest.strip_prefix(mark) {
-            // A part of a line is written later, and needs its mark until then.
+            // Text inside a line is escaped again when it is printed, so it must keep the marker until then.
             out.push_str(if is_for_good { "\u{1b}" } else { mark });
             rest = behind;
             continue;
@@ -110,19 +111,19 @@ fn escape(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Control characters, and those that turn the direction of what follows.
+/// Returns whether a character is a control character, or changes the direction of the text.
 fn is_steering(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Lines as one text; each stays one line, whatever users have written into it.
+/// Joins lines with newlines, escaping each so that user text cannot add lines.
 #[must_use]
 pub fn joined(lines: &[String]) -> String {
     lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
 }
 
-/// Writes an error's last words to standard error: for people, or with `json` as one object.
+/// Writes a command's final error to standard error, as text or as one JSON object.
 pub fn error(error: &anyhow::Error, json: bool) {
     if json {
         progress(exit::to_json(error).to_string());
@@ -131,19 +132,19 @@ pub fn error(error: &anyhow::Error, json: bool) {
     }
 }
 
-/// What the progress shows of something whose size is known.
+/// Progress template for a known total size.
 const OF_KNOWN_SIZE: &str = "{bar:30} {percent:>3}%  {msg}  {eta} left";
-/// And of something whose size is not known.
+/// Progress template for an unknown total size.
 const OF_UNKNOWN_SIZE: &str = "{spinner} {msg}";
 
-/// How far something has come, on standard error; shown on a terminal only.
+/// A progress bar on standard error. It is only shown on a terminal.
 #[derive(Debug)]
 pub struct Progress {
     bar: ProgressBar,
 }
 
 impl Progress {
-    /// Of something whose size is known, or is not; `quiet` shows nothing.
+    /// Creates a bar, or a spinner if the total is unknown. Nothing is shown if `quiet` is set.
     #[must_use]
     pub fn new(bytes_total: Option<u64>, quiet: bool) -> Progress {
         if quiet {
@@ -155,7 +156,7 @@ impl Progress {
             Some(_) => OF_KNOWN_SIZE,
             None => OF_UNKNOWN_SIZE,
         };
-        // Both templates are ours, and a test reads them.
+        // Both templates are constants, and a test checks that they parse.
         let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
         let bar = ProgressBar::with_draw_target(bytes_total, ProgressDrawTarget::stderr());
         Progress {
@@ -163,8 +164,8 @@ impl Progress {
         }
     }
 
-    /// Shows that so many bytes are behind us, and a text. May be called for each of many small steps: the library draws
-    /// a few times a second.
+    /// Updates the position and the message. This can be called often, because the bar is redrawn only a few times per
+    /// second.
     pub fn show(&self, bytes: u64, text: impl FnOnce() -> String) {
         if !self.bar.is_hidden() {
             self.bar.set_message(escaped(&text()).into_owned());
@@ -172,20 +173,20 @@ impl Progress {
         }
     }
 
-    /// Takes it away.
+    /// Removes the bar from the terminal.
     pub fn clear(&self) {
         self.bar.finish_and_clear();
     }
 }
 
-/// Lines on standard error that are drawn anew in place; shown on a terminal only.
+/// A block of lines on standard error that is redrawn in place. It is only shown on a terminal.
 #[derive(Debug)]
 pub struct Panel {
     bar: ProgressBar,
 }
 
 impl Panel {
-    /// One with nothing on it; `quiet` shows nothing.
+    /// Creates an empty panel. Nothing is shown if `quiet` is set.
     #[must_use]
     pub fn new(quiet: bool) -> Panel {
         let target = match quiet {
@@ -198,22 +199,22 @@ impl Panel {
         }
     }
 
-    /// Whether anybody sees it.
+    /// Returns whether the panel is visible.
     #[must_use]
     pub fn is_seen(&self) -> bool {
         !self.bar.is_hidden()
     }
 
-    /// Shows these lines in place of those before.
+    /// Replaces the panel's contents.
     pub fn show(&self, lines: String) {
         self.bar.set_message(escaped(&lines).into_owned());
         self.bar.tick();
     }
 
-    /// Writes a line to standard output, above it.
+    /// Writes a line to standard output, above the panel.
     ///
     /// # Errors
-    /// As [`line`].
+    /// See [`line`].
     pub fn above(&self, text: impl AsRef<str>) -> anyhow::Result<()> {
         self.bar.suspend(|| line(text))
     }
@@ -225,7 +226,7 @@ impl Drop for Panel {
     }
 }
 
-/// Columns, each as wide as its widest cell; the first row is the heading.
+/// Formats a table in which each column is as wide as its widest cell. The first row is the heading.
 #[must_use]
 pub fn columns(rows: &[Vec<String>]) -> String {
     let one_line = |row: &Vec<String>| row.iter().map(|cell| one_line(cell).into_owned()).collect();
@@ -247,11 +248,11 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// An application's bytes for people, as part of a line: as text if they are, else how many there are.
+/// Formats an application's bytes for display inside a line: as text if they are UTF-8, and otherwise as a byte count.
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
     let text = whole_text(bytes);
-    // Between the parts of a JSON document an end of line is a blank, and within them there is none.
+    // In valid JSON, raw newlines and tabs can only occur between tokens, so they can be replaced with spaces.
     let is_wrapped = text.contains(['\n', '\r', '\t']) && serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
     match is_wrapped {
         true => one_line(&text.replace(['\n', '\r', '\t'], " ")).into_owned(),
@@ -259,7 +260,7 @@ pub fn text(bytes: &[u8]) -> String {
     }
 }
 
-/// The same, where nothing else is written: it may have several lines.
+/// Like [`text`], but preserves newlines, for output that stands alone.
 #[must_use]
 pub fn whole_text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
@@ -268,24 +269,24 @@ pub fn whole_text(bytes: &[u8]) -> String {
     }
 }
 
-/// How long it is until a time, both in milliseconds since the Unix epoch, to the second.
+/// Formats the time from `now_ms` to `until_ms`, rounded up to seconds. Both are milliseconds since the Unix epoch.
 #[must_use]
 pub fn time_left(until_ms: u64, now_ms: u64) -> humantime::FormattedDuration {
     let seconds = until_ms.saturating_sub(now_ms).div_ceil(1000);
     humantime::format_duration(Duration::from_secs(seconds))
 }
 
-/// A time, milliseconds since the Unix epoch, as a day and an hour.
+/// Formats milliseconds since the Unix epoch as an RFC 3339 timestamp.
 #[must_use]
 pub fn date(ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(ms.min(DATE_MS_MAX));
     humantime::format_rfc3339_seconds(time).to_string()
 }
 
-/// The end of the year 9999, behind which there is no form for a date.
+/// The end of the year 9999, the latest time that RFC 3339 can represent.
 const DATE_MS_MAX: u64 = 253_402_300_799_000;
 
-/// A number with commas between its thousands.
+/// Formats a number with commas as thousands separators.
 #[must_use]
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
@@ -318,7 +319,7 @@ mod tests {
         assert_eq!(joined(&[hostile.to_owned(), "zwölf".into()]).lines().count(), 2);
         let rows = [vec!["name".to_owned()], vec![hostile.to_owned()]];
         assert_eq!(columns(&rows).lines().count(), 2);
-        // A painted part keeps its colour through both.
+        // Coloured text keeps its colour through both escaping steps.
         let mark = style::colour_mark();
         let painted = format!("{mark}[32mgood{mark}[0m \u{1b}[31m");
         assert_eq!(escaped(&one_line(&painted)), "\u{1b}[32mgood\u{1b}[0m \\u001b[31m");
@@ -337,7 +338,7 @@ mod tests {
         for template in [OF_KNOWN_SIZE, OF_UNKNOWN_SIZE] {
             assert!(ProgressStyle::with_template(template).is_ok());
         }
-        // Nothing is drawn where nobody looks, as in this test.
+        // A hidden bar must not evaluate its message.
         let progress = Progress::new(Some(10), true);
         progress.show(5, || unreachable!("nobody looks"));
         progress.clear();

@@ -1,19 +1,19 @@
-//! The secret of a node's data directory: whoever can read it there makes the first administrator of the cluster.
+//! The owner secret in a node's data directory. A user who can read it can create the cluster's first administrator.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use environment::Environment;
 
-/// Its file.
+/// Name of the secret's file.
 const FILE: &str = "owner.secret";
-/// Bytes that it may have.
+/// Maximum size of the file.
 const BYTES_MAX: usize = 4096;
 
-/// SHA-256 of the secret in that directory, which is drawn where there is none.
+/// Returns the SHA-256 hash of the secret in `data`. Generates a random secret if the file does not exist.
 ///
 /// # Errors
-/// What the disk says.
+/// The file cannot be read or written.
 pub fn hash(environment: &Environment, data: &Path) -> io::Result<[u8; 32]> {
     let (disk, path) = (&environment.disk, data.join(FILE));
     let secret = match disk.exists(&path)? {
@@ -28,7 +28,7 @@ pub fn hash(environment: &Environment, data: &Path) -> io::Result<[u8; 32]> {
     Ok(credentials::hash(secret.trim_ascii()))
 }
 
-/// Where it lies in a node's data directory.
+/// Returns the path of the secret in a node's data directory.
 #[must_use]
 pub fn path(data: &Path) -> PathBuf {
     data.join(FILE)

@@ -1,4 +1,4 @@
-//! Versions of applications as their authors hand them over.
+//! Application packages: a version's manifest and code.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,12 +18,12 @@ use crate::connection::{explain, explain_plan};
 use crate::exit::Stopped;
 use crate::watch::lost;
 
-/// A version of an application as its author hands it over: a manifest and its module.
+/// One version of an application, as supplied by its author: a manifest and its code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Package {
-    /// What the version takes, keeps and emits.
+    /// The version's commands, tables and streams.
     pub manifest: Manifest,
-    /// Where its code is.
+    /// The version's code.
     pub code: PackagedCode,
     /// Commands that the manifest marks as `internal`.
     pub internal_commands: BTreeSet<String>,
@@ -34,31 +34,32 @@ pub struct Package {
 pub enum PackagedCode {
     /// The bytes of a WASM module.
     Module(Vec<u8>),
-    /// Linked into the nodes' binary.
+    /// Code that is linked into the server binary.
     Native,
 }
 
-/// How a version is to be brought in.
+/// Options for planning an installation or upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PlanOptions {
-    /// Give up the way back as soon as it answers.
+    /// Finalize the change as soon as the version is active, so that it cannot be reverted.
     pub finalize: bool,
-    /// Take it back unless it is confirmed so soon after the switch.
+    /// Revert the change unless it is confirmed within this time after the switch.
     pub confirm_within: Option<Duration>,
-    /// Do not take it back where it traps.
+    /// Do not revert the change if the new version traps.
     pub stay_on_trap: bool,
-    /// Take it back with one command more than these that it refuses and the version before would have applied.
+    /// Revert the change if the new version refuses more than this many commands that the previous version would have
+    /// applied.
     pub refusals_max: Option<u64>,
-    /// Let it drop commands that clients may still send; why.
+    /// Allow the version to drop commands that clients may still send. The value is the reason.
     pub allow_breaking: Option<String>,
-    /// Try it on the real commands first.
+    /// Rehearse the version on live commands before the switch.
     pub rehearse: Option<RehearsalRequest>,
-    /// Bring every stored row into the new shape and back first.
+    /// Verify before the switch that every stored row converts to the new shape and back.
     pub verify_data: bool,
 }
 
 impl PlanOptions {
-    /// For good as soon as it answers.
+    /// Options that finalize the change as soon as the version is active.
     pub const FINALIZE: PlanOptions = PlanOptions {
         finalize: true,
         confirm_within: None,
@@ -70,10 +71,10 @@ impl PlanOptions {
     };
 }
 
-/// Bytes that a module may have, as the cluster says too; past it the file is not even read.
+/// Maximum size of a module, as enforced by the cluster. A larger file is rejected without being read.
 const MODULE_BYTES_MAX: u64 = machine::limits::MODULE_BYTES_MAX as u64;
 
-/// Bytes that a schema may have: all of a contract's together may not have more.
+/// Maximum size of one schema. It equals the limit for a whole contract.
 const SCHEMA_BYTES_MAX: u64 = machine::limits::CONTRACT_BYTES_MAX as u64;
 
 impl Package {
@@ -93,10 +94,10 @@ impl Package {
         }
     }
 
-    /// What its manifest promises.
+    /// Returns the contract that the manifest declares.
     ///
     /// # Errors
-    /// What in it cannot be read.
+    /// The manifest contains an invalid declaration.
     pub fn contract(&self) -> anyhow::Result<Contract> {
         let contract = edge::read_contract(&self.manifest).map_err(|why| {
             let remedy = "Correct the manifest. docs/reference/manifest.md describes its fields.";
@@ -108,7 +109,7 @@ impl Package {
         })
     }
 
-    /// For whoever runs it without a cluster.
+    /// Converts the package into a candidate version that can run without a cluster.
     ///
     /// # Errors
     /// See [`Package::contract`].
@@ -130,10 +131,11 @@ impl Package {
         })
     }
 
-    /// Reads the directory that holds `manifest.toml` and, unless the code is linked into the nodes, the module it names.
+    /// Reads a package from a directory that contains `manifest.toml` and, unless `native` is set, the module that it
+    /// names.
     ///
     /// # Errors
-    /// What is missing or wrong, with what to do.
+    /// A file is missing or invalid. The error includes a remedy.
     pub fn read(directory: &Path, native: bool) -> anyhow::Result<Package> {
         let path = directory.join("manifest.toml");
         let text = std::fs::read_to_string(&path).map_err(|error| {
@@ -146,7 +148,7 @@ impl Package {
             };
             Stopped::failed(format!("cannot read {}: {error}", path.display()), remedy)
         })?;
-        // Some editors put a mark in front of UTF-8.
+        // Some editors write a byte order mark at the start of a UTF-8 file.
         let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
         let mut extended = ExtendedManifest::from_toml(text).map_err(|error| {
             let remedy = "docs/reference/manifest.md describes the fields of a manifest.";
@@ -175,19 +177,19 @@ impl Package {
         Ok(Package::extended(extended, code))
     }
 
-    /// A package that stands in the binary.
+    /// Creates a package from a manifest and module that are embedded in the binary.
     ///
     /// # Errors
-    /// The manifest cannot be read.
+    /// The manifest is invalid.
     pub fn embedded(manifest: &str, module: &[u8]) -> anyhow::Result<Package> {
         let manifest = ExtendedManifest::from_toml(manifest).context("the embedded manifest")?;
         Ok(Package::extended(manifest, PackagedCode::Module(module.to_vec())))
     }
 
-    /// Sends the module and plans the change to this version; gives the change's id.
+    /// Uploads the module, and plans the change to this version. Returns the change's id.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// The cluster rejected the request or did not respond.
     pub async fn plan(&self, admin: &Admin, options: &PlanOptions) -> anyhow::Result<u64> {
         if self.contract()?.programs().next().is_some() {
             install_transform(admin).await?;
@@ -202,7 +204,7 @@ impl Package {
         Ok(planned.change)
     }
 
-    /// The plan of a change to this version, whose module is sent apart from it.
+    /// Builds the request that plans a change to this version. The module must be uploaded separately.
     #[must_use]
     pub fn request(&self, options: &PlanOptions) -> ExtendedPlanRequest {
         let code = match &self.code {
@@ -256,8 +258,8 @@ pub(crate) fn documents_manifest() -> anyhow::Result<ExtendedManifest> {
     ))?)
 }
 
-/// Installs the application that runs the programs of manifests, or its next version, unless that is there. Programs of versions
-/// that answer already stay with the one that they were planned with.
+/// Installs or upgrades the built-in application that runs the transform programs of manifests, unless it is up to
+/// date. The programs of versions that are already active keep using the version that they were planned with.
 pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
     let known = match admin.app(TRANSFORM).await {
         Ok(app) => app.in_force >= Some(host::transform::VERSION.0),
@@ -271,7 +273,7 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
         include_str!("../../../apps/transform/manifest.toml"),
         host::transform::MODULE,
     )?;
-    // Boxed: it plans, as whoever asked for it does.
+    // The future is boxed because `plan` and this function are mutually recursive.
     let change = Box::pin(transform.plan(admin, &PlanOptions::FINALIZE)).await?;
     let mut watch = admin.watch_change(change);
     while let Some(record) = watch.next().await.map_err(|error| lost(change, error))? {

@@ -1,5 +1,5 @@
-//! The payloads of a file as people and programs save them: NDJSON, JSON, CSV and TSV, gzipped or packed with zstd too. Read
-//! piece by piece: what is held at a time does not grow with the file.
+//! Reads command payloads from NDJSON, JSON, CSV and TSV files, optionally compressed with gzip or zstd. Files are
+//! streamed, so memory use does not grow with their size.
 
 mod cell;
 mod format;
@@ -24,24 +24,24 @@ use lines::Lines;
 use table::Table;
 use text::Text;
 
-/// Bytes that are looked at to tell the format: the first line that is not blank.
+/// Maximum number of bytes of the first non-blank line that are examined to detect the format.
 const FIRST_LINE_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1;
 
 /// One payload of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payload {
-    /// The line on which it begins, from 1; in a JSON file the number of the value, from 1.
+    /// The line on which the payload starts, or in a JSON file its position among the values. Counted from 1.
     pub place: u64,
-    /// The payload, or why there is none here, although those that follow can be read.
+    /// The payload, or an error that affects only this payload. Later payloads can still be read.
     pub content: Result<Vec<u8>, String>,
 }
 
-/// Why a file cannot be read, or not any further.
+/// An error that prevents reading a file, or the rest of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreadable {
-    /// What is wrong, and where.
+    /// A description of the problem and its location.
     pub what: String,
-    /// What to do about it; empty if the first says it.
+    /// The suggested fix. Empty if the description already includes it.
     pub remedy: String,
 }
 
@@ -63,7 +63,7 @@ impl fmt::Display for Unreadable {
 impl std::error::Error for Unreadable {}
 
 impl From<std::io::Error> for Unreadable {
-    /// What our own readers found wrong comes through the readers above them as it was.
+    /// Recovers an `Unreadable` that an inner reader wrapped in an I/O error.
     fn from(error: std::io::Error) -> Unreadable {
         let text = error.to_string();
         match error.into_inner().map(|inner| inner.downcast::<Unreadable>()) {
@@ -79,21 +79,21 @@ impl From<Unreadable> for std::io::Error {
     }
 }
 
-/// What the user says of a file, and the cluster of its payloads.
+/// Hints for parsing a file, from the user's flags and the command's schema.
 #[derive(Debug, Clone, Default)]
 pub struct Expected {
-    /// The format, if it is not to be told from the content.
+    /// The format, or `None` to detect it from the content.
     pub format: Option<Format>,
-    /// Columns whose cells stay text.
+    /// Columns whose cells are kept as strings.
     pub text: Vec<String>,
-    /// What the command's schema says of the fields of its payload.
+    /// The field types from the command's schema.
     pub types: Types,
 }
 
-/// A file that is being read.
+/// A streaming reader of the payloads in a file.
 pub struct Payloads {
     taken_for: String,
-    /// Bytes of text read so far, unpacked.
+    /// Number of decompressed bytes read so far.
     text_bytes: Arc<AtomicU64>,
     reading: Reading,
 }
@@ -104,14 +104,14 @@ enum Reading {
     Table(Table),
 }
 
-/// What all formats read from.
+/// The decompressed text that every format reads from.
 type Source = Box<dyn BufRead + Send>;
 
 impl Payloads {
-    /// Begins to read, and finds out what it is.
+    /// Opens a file, detecting its compression and format.
     ///
     /// # Errors
-    /// It is nothing that can be read.
+    /// The file is not in a supported format.
     pub fn open(file: Box<dyn Read + Send>, expected: &Expected) -> Result<Payloads, Unreadable> {
         let (unpacked, packing) = packed::unpack(file)?;
         let text_bytes = Arc::<AtomicU64>::default();
@@ -141,22 +141,22 @@ impl Payloads {
         })
     }
 
-    /// What the file is taken for, in words.
+    /// Returns a description of the detected format.
     #[must_use]
     pub fn taken_for(&self) -> &str {
         &self.taken_for
     }
 
-    /// Bytes read so far, unpacked.
+    /// Returns the number of decompressed bytes read so far.
     #[must_use]
     pub fn text_bytes(&self) -> u64 {
         self.text_bytes.load(Ordering::Relaxed)
     }
 
-    /// The next payload; none at the end.
+    /// Returns the next payload, or `None` at the end of the file.
     ///
     /// # Errors
-    /// The file cannot be read any further.
+    /// The rest of the file cannot be read.
     pub fn next_payload(&mut self) -> Result<Option<Payload>, Unreadable> {
         match &mut self.reading {
             Reading::Lines(lines) => lines.next_payload(),
@@ -166,7 +166,8 @@ impl Payloads {
     }
 }
 
-/// Reads up to the end of the first line that is not blank, or as much of it as a command may have; gives where it lies.
+/// Reads into `head` up to the end of the first non-blank line, or up to the maximum command size. Returns the line's
+/// range in `head`.
 fn first_line(text: &mut impl BufRead, head: &mut Vec<u8>) -> Result<std::ops::Range<usize>, Unreadable> {
     loop {
         let from = head.len();
@@ -229,7 +230,7 @@ mod tests {
         let (taken_for, payloads) = read(b"[\n  {\n    \"a b\": \"x\\\" ]\",\n    \"c\": 66.0\n  },\n  [1, 2]\n]\n");
         assert_eq!(taken_for, "JSON");
         assert_eq!(payloads, [r#"1 {"a b":"x\" ]","c":66}"#, "2 [1,2]"]);
-        // As jq prints them.
+        // Concatenated values, as jq prints them.
         assert_eq!(
             read(b"{\n\"a\": 1\n}\n{\n\"a\": 2\n}\n").1,
             [r#"1 {"a":1}"#, r#"2 {"a":2}"#]
@@ -243,12 +244,12 @@ mod tests {
         let mut gzipped = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzipped.write_all(text).unwrap();
         let gzipped = gzipped.finish().unwrap();
-        // Several members in one file, as `cat a.gz b.gz` makes them.
+        // A file with several gzip members, as produced by `cat a.gz b.gz`.
         let both = [&gzipped[..], &gzipped[..]].concat();
         assert_eq!(read(&both).0, "NDJSON, gzipped");
         assert_eq!(read(&both).1.len(), 4);
         let zstd = ruzstd::encoding::compress_to_vec(&text[..], ruzstd::encoding::CompressionLevel::Fastest);
-        // Between frames there may be one to be skipped.
+        // A skippable frame may appear between data frames.
         let both = [&zstd[..], b"\x50\x2a\x4d\x18\x03\0\0\0abc", &zstd[..]].concat();
         assert_eq!(read(&both).0, "NDJSON, packed with zstd");
         assert_eq!(read(&both).1.len(), 4);

@@ -1,12 +1,12 @@
-//! Sizes and times as people write them on the command line and in the configuration file: `256MiB`, `10m`. A bare number counts in the
-//! unit that the setting's name says.
+//! Parses sizes and durations such as `256MiB` and `10m`, for flags and the configuration file. A bare number uses the
+//! unit in the setting's name.
 
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::{Deserializer, Error as _};
 
-/// Bytes that each unit of a size stands for. A letter alone counts as in the tools of a Unix.
+/// Size units and their factors. A single letter is a binary unit, as in Unix tools.
 const SIZES: [(&str, u64); 13] = [
     ("", 1),
     ("B", 1),
@@ -23,10 +23,10 @@ const SIZES: [(&str, u64); 13] = [
     ("GB", 1_000_000_000),
 ];
 
-/// A size, as in `268435456`, `256MiB` or `256 MB`.
+/// Parses a size in bytes, such as `268435456`, `256MiB` or `256 MB`.
 ///
 /// # Errors
-/// It is none.
+/// The text is not a valid size.
 pub fn bytes(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let digits = text
@@ -41,26 +41,26 @@ pub fn bytes(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("{text:?} is no size: write bytes, or as in 256MiB"))
 }
 
-/// Seconds, as in `90`, `10m` or `1h 30m`.
+/// Parses a duration into seconds, such as `90`, `10m` or `1h 30m`.
 ///
 /// # Errors
-/// It is no time, or not whole seconds.
+/// The text is not a duration, or not a whole number of seconds.
 pub fn seconds(text: &str) -> Result<u64, String> {
     time(text, Duration::from_secs(1), "seconds")
 }
 
-/// Hours, as in `48` or `2d`.
+/// Parses a duration into hours, such as `48` or `2d`.
 ///
 /// # Errors
-/// It is no time, or not whole hours.
+/// The text is not a duration, or not a whole number of hours.
 pub fn hours(text: &str) -> Result<u64, String> {
     time(text, Duration::from_secs(3600), "hours")
 }
 
-/// Milliseconds, as in `1000`, `250ms` or `2s`.
+/// Parses a duration into milliseconds, such as `1000`, `250ms` or `2s`.
 ///
 /// # Errors
-/// It is no time, or not whole milliseconds.
+/// The text is not a duration, or not a whole number of milliseconds.
 pub fn milliseconds(text: &str) -> Result<u64, String> {
     time(text, Duration::from_millis(1), "milliseconds")
 }
@@ -78,7 +78,7 @@ fn time(text: &str, unit: Duration, units: &str) -> Result<u64, String> {
     }
 }
 
-/// Seconds within a range, as a parser of a flag.
+/// Parses a duration of `MIN` to `MAX` seconds. For use as a clap value parser.
 pub fn seconds_within<const MIN: u64, const MAX: u64>(text: &str) -> Result<u32, String> {
     let seconds = seconds(text)?;
     match u32::try_from(seconds) {
@@ -87,7 +87,7 @@ pub fn seconds_within<const MIN: u64, const MAX: u64>(text: &str) -> Result<u32,
     }
 }
 
-/// A number or a text in the configuration file.
+/// A number or a string in the configuration file.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Written {

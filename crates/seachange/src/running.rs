@@ -1,4 +1,4 @@
-//! A node that starts again by itself where that mends it: with a snapshot that has arrived, or after damage to its data.
+//! Runs a node, and restarts it within the process to install a received snapshot or to repair corrupt data.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,20 +12,20 @@ use tracing::{info, warn};
 use crate::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
 use crate::config::{Address, Config};
 
-/// How often a node that starts again by itself is tried to start.
+/// Maximum number of attempts for an in-process restart.
 const START_TRIES_MAX: u32 = 30;
-/// The pause between two tries.
+/// Pause between restart attempts.
 const START_AGAIN: Duration = Duration::from_secs(1);
 
-/// How long a node that leaves for good waits for the others.
+/// Time limit for the cluster to remove a node that leaves permanently.
 const DEPARTURE_MAX: Duration = Duration::from_secs(30);
 
-/// What a node stands on beside its environment.
+/// A node's dependencies other than its environment.
 #[derive(Clone)]
 pub struct Over {
-    /// Where its state lies.
+    /// Opens the node's state store.
     pub state: OpenState,
-    /// Told of the node each time that it has begun to serve.
+    /// Called each time the node starts serving.
     pub began: Arc<dyn Fn(&Assembled) + Send + Sync>,
 }
 
@@ -53,7 +53,7 @@ impl Running {
         Running::start_over(config, environment, binary, over).await
     }
 
-    /// As [`Running::start`], over another store of its state.
+    /// Like [`Running::start`], but with a custom state store.
     ///
     /// # Errors
     /// See [`Error`].
@@ -67,7 +67,7 @@ impl Running {
         let life = assemble(&config, environment.clone(), binary.clone(), over.state.clone()).await?;
         (over.began)(&life);
         let addresses = (life.http_address(), life.peer_address());
-        // Where a free port was picked, the next life must be found at the same one.
+        // If a free port was selected, the node must use the same port after a restart.
         config.http = at_port(config.http, addresses.0);
         config.peer = at_port(config.peer, addresses.1);
         config.kafka = config
@@ -85,26 +85,26 @@ impl Running {
         })
     }
 
-    /// Where it serves HTTP and the client protocol.
+    /// Returns the listening address for HTTP and the client protocol.
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.addresses.0
     }
 
-    /// Where it serves its peers.
+    /// Returns the listening address for the peer protocol.
     #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.addresses.1
     }
 
-    /// Where it serves Kafka's protocol, if it does.
+    /// Returns the listening address for the Kafka protocol, if it is enabled.
     #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
         self.life.as_ref()?.kafka_address()
     }
 
-    /// Serves until the node cannot go on, starting it again where that mends it; then says why. A node that was stopped
-    /// in this way serves no more.
+    /// Runs until the node stops permanently, restarting it in-process when that resolves the problem. Returns the
+    /// reason for stopping. The node no longer serves after this returns.
     pub async fn stopped(&mut self) -> String {
         loop {
             let Some(life) = &self.life else {
@@ -138,16 +138,17 @@ impl Running {
         }
     }
 
-    /// Whether it was stopped because the cluster goes on without it, as it should be.
+    /// Returns whether the node stopped because it was removed from the cluster, which is not a failure.
     #[must_use]
     pub fn was_removed(&self) -> bool {
         self.removed
     }
 
-    /// Leaves the cluster for good, and serves no more then.
+    /// Leaves the cluster permanently. The node stops serving once it has been removed.
     ///
     /// # Errors
-    /// Why it is a member still: fewer of the others could fail, or no leader has taken it.
+    /// Returns the reason why the node is still a member, for example that leaving would reduce fault tolerance, or
+    /// that no leader accepted the request.
     pub async fn depart(&self) -> Result<(), String> {
         let Some(life) = &self.life else {
             return Ok(());
@@ -183,7 +184,8 @@ impl Running {
             .map_err(|_| "the others have not let it go in time; they may still".to_owned())
     }
 
-    /// Threads of the life before may still be reading the disk: then its files are in use for a while.
+    /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
+    /// its files in use for a while.
     async fn start_again(&self) -> Result<Assembled, Error> {
         let mut tries = 1;
         loop {
@@ -199,12 +201,13 @@ impl Running {
         }
     }
 
-    /// Says from now on that it is not ready, and serves on. True where there are other nodes to turn to.
+    /// Makes the readiness check fail while the node continues to serve. Returns `true` if there are other nodes that
+    /// clients can use.
     pub fn leave(&self) -> bool {
         self.life.as_ref().is_some_and(Assembled::leave)
     }
 
-    /// Takes nothing new, lets what runs end, hands leadership over, and stops.
+    /// Shuts down gracefully: rejects new requests, completes those in progress, transfers leadership, and stops.
     pub async fn shutdown(self) {
         if let Some(life) = self.life {
             life.shutdown().await;

@@ -1,4 +1,4 @@
-//! Tokens that go into a file of their own.
+//! Writes newly created tokens to files.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -7,10 +7,11 @@ use std::path::Path;
 use crate::exit::Stopped;
 use crate::{durable_file, output};
 
-/// Where there is a file, nothing is asked for that could not be kept.
+/// Checks that the output file does not exist yet. Call this before creating a token, so that no token is created that
+/// cannot be saved.
 ///
 /// # Errors
-/// There is one of that name.
+/// The file already exists.
 pub fn check(path: Option<&Path>) -> Result<(), Stopped> {
     match path.filter(|path| path.exists()) {
         Some(path) => {
@@ -21,15 +22,15 @@ pub fn check(path: Option<&Path>) -> Result<(), Stopped> {
     }
 }
 
-/// Writes a token into a new file that its owner alone can read, or else to standard output.
+/// Writes a token to a new file that only its owner can read, or to standard output if `path` is `None`.
 ///
 /// # Errors
-/// The disk failed.
+/// The file cannot be created or written.
 pub fn put(path: Option<&Path>, token: &str) -> anyhow::Result<()> {
     let Some(path) = path else {
         return output::line(token);
     };
-    // This process writes all of its files so that nobody else can read them.
+    // No mode is set here, because this process creates all of its files as readable only by the owner.
     let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
     writeln!(file, "{token}")?;
     // The cluster stores only a hash, so a lost file cannot be recovered.

@@ -1,4 +1,4 @@
-//! A server of your own, with applications linked in.
+//! The embedding API: a server in your own binary, with native applications linked in.
 
 use std::path::PathBuf;
 
@@ -10,8 +10,8 @@ use crate::running::Running;
 
 /// A node in your own binary, with your applications linked in.
 ///
-/// A linked application is installed like any other, by `seachange app install DIR --native`: its directory then holds a
-/// manifest and no module. Every node of the cluster must be a binary that links that version in.
+/// Install a linked application with `seachange app install DIR --native`. The directory then contains a manifest but
+/// no module. Every node in the cluster must run a binary that links in that version.
 ///
 /// ```no_run
 /// # struct Counter;
@@ -32,7 +32,7 @@ use crate::running::Running;
 pub struct Server;
 
 impl Server {
-    /// Begins to describe a server: without more, one like `seachange serve`.
+    /// Returns a builder with the same defaults as `seachange serve`.
     pub fn builder() -> ServerBuilder {
         ServerBuilder {
             flags: Flags::default(),
@@ -41,7 +41,7 @@ impl Server {
     }
 }
 
-/// Describes a [`Server`].
+/// A builder for a [`Server`].
 #[must_use]
 pub struct ServerBuilder {
     flags: Flags,
@@ -49,55 +49,57 @@ pub struct ServerBuilder {
 }
 
 impl ServerBuilder {
-    /// The node's name.
+    /// Sets the node's name.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.flags.name = Some(name.into());
         self
     }
 
-    /// Its data directory.
+    /// Sets the data directory.
     pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
         self.flags.data = Some(directory.into());
         self
     }
 
-    /// Where it serves HTTP and the client protocol, `HOST:PORT`; port 0 picks a free one.
+    /// Sets the listening address for HTTP and the client protocol, as `HOST:PORT`. Port 0 selects a free port.
     pub fn http(mut self, address: impl Into<String>) -> Self {
         self.flags.http = Some(address.into());
         self
     }
 
-    /// Where it serves its peers, `HOST:PORT`; port 0 picks a free one.
+    /// Sets the listening address for the peer protocol, as `HOST:PORT`. Port 0 selects a free port.
     pub fn peer(mut self, address: impl Into<String>) -> Self {
         self.flags.peer = Some(address.into());
         self
     }
 
-    /// The peer address of a member of the cluster to join, where the data directory is new.
+    /// Sets the peer address of a member of the cluster to join. It is used if the data directory is new.
     pub fn join(mut self, address: impl Into<String>) -> Self {
         self.flags.join = Some(address.into());
         self
     }
 
-    /// Links a version of an application in.
+    /// Registers a version of a native application.
     pub fn application(mut self, application: NativeApplication) -> Self {
         self.native.push(application);
         self
     }
 
-    /// Starts it on the running tokio runtime.
+    /// Starts the server on the current tokio runtime.
     ///
     /// # Errors
-    /// A setting is refused, or the node cannot start.
+    /// A setting is invalid, or the node cannot start.
     pub async fn start(self) -> anyhow::Result<Running> {
         self.start_in(environment::real::environment()).await
     }
 
-    /// Starts it over an environment: the one that is current where it is called, and where its tasks run
-    /// ([`environment::with_current`]), since the Raft library reaches the world through that one.
+    /// Starts the server in the given environment.
+    ///
+    /// `environment` must be the current environment of the caller and of the node's tasks (see
+    /// [`environment::with_current`]), because the Raft library uses the current environment.
     ///
     /// # Errors
-    /// A setting is refused, or the node cannot start.
+    /// A setting is invalid, or the node cannot start.
     pub async fn start_in(self, environment: Environment) -> anyhow::Result<Running> {
         let config = Config::load(&self.flags)?;
         Ok(Running::start(config, environment, self.native).await?)

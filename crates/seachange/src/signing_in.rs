@@ -1,4 +1,4 @@
-//! How the client commands say who they are: by a token or a certificate, over TLS.
+//! Authentication of client commands, with a token or a client certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,37 +9,37 @@ use environment::Environment;
 use crate::config::home;
 use crate::exit::Stopped;
 
-/// The variable that holds a token, for where there is no file.
+/// The environment variable that contains a token. It is used if no token file is given.
 const TOKEN: &str = "SEACHANGE_TOKEN";
-/// Bytes of a file with a token.
+/// Maximum size of a token file.
 const TOKEN_FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Flags of every client command.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Credentials")]
 pub struct Credentials {
-    /// Certificate of the authority that has issued the nodes' certificates: connects over TLS
+    /// CA certificate for verifying the nodes; enables TLS
     #[arg(long = "ca", env = "SEACHANGE_CA", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
     pub authorities: Option<PathBuf>,
-    /// Certificate that says who you are
+    /// Client certificate to authenticate with
     #[arg(long, env = "SEACHANGE_CERTIFICATE", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
     pub certificate: Option<PathBuf>,
-    /// Its key [default: beside it, with the ending .key]
+    /// Private key of the certificate [default: the certificate's path with the extension .key]
     #[arg(long = "certificate-key", env = "SEACHANGE_CERTIFICATE_KEY", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
     pub private_key: Option<PathBuf>,
-    /// File with a token that says who you are; SEACHANGE_TOKEN may hold the token itself
+    /// File that contains a token to authenticate with; alternatively, set SEACHANGE_TOKEN to the token
     #[arg(long, env = "SEACHANGE_TOKEN_FILE", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
     pub token_file: Option<PathBuf>,
-    /// Whether a token in a variable is for something else.
+    /// Whether to ignore `SEACHANGE_TOKEN`, because it is meant for another cluster or identity.
     #[arg(skip)]
     pub without_variable: bool,
 }
 
 impl Credentials {
-    /// The environment, with whose network this process says who it is.
+    /// Returns an environment whose network authenticates with these credentials.
     ///
     /// # Errors
-    /// A file cannot be used.
+    /// A credential file is unreadable or invalid.
     pub fn enter(&self, environment: Environment) -> anyhow::Result<Environment> {
         let (keeper, token) = (self.keeper(&environment)?, self.token()?);
         if keeper.is_none() && token.is_none() {
@@ -48,19 +48,19 @@ impl Credentials {
         Ok(SecureNetwork::around(environment, keeper, Plaintext::Refused, token))
     }
 
-    /// What speaks TLS, if files are named for it.
+    /// Loads the TLS configuration, if any TLS files are given.
     ///
     /// # Errors
-    /// One cannot be used.
+    /// A file is unreadable or invalid.
     pub fn keeper(&self, environment: &Environment) -> Result<Option<Arc<Keeper>>, Stopped> {
         let files = files(&self.authorities, &self.certificate, &self.private_key);
         files.are_named().then(|| open(environment, files)).transpose()
     }
 
-    /// The token, if there is one.
+    /// Returns the token, if one is configured.
     ///
     /// # Errors
-    /// It cannot be read, or is none.
+    /// The token is unreadable or malformed.
     pub fn token(&self) -> Result<Option<Arc<str>>, Stopped> {
         let text = match &self.token_file {
             Some(path) => read_token(path)?,
@@ -80,7 +80,7 @@ impl Credentials {
     }
 }
 
-/// The files, with the key beside its certificate where none is named.
+/// Returns the TLS file paths. The key defaults to the certificate's path with the extension `.key`.
 #[must_use]
 pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Files {
     let beside = || {

@@ -1,4 +1,4 @@
-//! Colours: where they are wanted and somebody sees them.
+//! Coloured terminal output.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::IsTerminal;
@@ -6,65 +6,65 @@ use std::sync::OnceLock;
 
 use clap::builder::styling::{AnsiColor, Style};
 
-/// When output is coloured.
+/// When to use coloured output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum ColorWhen {
-    /// On a terminal, unless `NO_COLOR` is set or the terminal is a dumb one.
+    /// Use colours on a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`
     #[default]
     Auto,
-    /// Always.
+    /// Always use colours
     Always,
-    /// Never.
+    /// Never use colours
     Never,
 }
 
-/// What a piece of text is, as far as colours go.
+/// The role of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// The head of a table.
+    /// A table heading.
     Heading,
-    /// All is well.
+    /// A success or a healthy state.
     Good,
-    /// Something is not as it should be.
+    /// An error or a problem.
     Bad,
-    /// Worth a look, and no fault.
+    /// Something noteworthy that is not a problem.
     Notable,
 }
 
-/// The choice for this process, made once before anything is written.
+/// The process-wide colour mode, set once before any output.
 static CHOSEN: OnceLock<ColorWhen> = OnceLock::new();
 
-/// Chooses for the whole process. Only the first choice counts.
+/// Sets the process-wide colour mode. Only the first call has an effect.
 pub fn choose(when: ColorWhen) {
     let _ = CHOSEN.set(when);
 }
 
-/// Whether standard output is coloured.
+/// Returns whether standard output is coloured.
 #[must_use]
 pub fn on_stdout() -> bool {
     wanted(chosen(), std::io::stdout().is_terminal(), &from_environment)
 }
 
-/// Whether standard error is coloured: a question of its own, because one of the two may be a file.
+/// Returns whether standard error is coloured. This is decided separately, because either stream may be redirected.
 #[must_use]
 pub fn on_stderr() -> bool {
     wanted(chosen(), std::io::stderr().is_terminal(), &from_environment)
 }
 
-/// Stands for the escape character where a colour is meant, until [`crate::output`] writes it: nothing that comes from elsewhere can
-/// contain it.
+/// Returns the marker that represents the escape character in our own colour codes until [`crate::output`] writes them.
+/// It is random, so that untrusted text cannot contain it.
 pub(crate) fn colour_mark() -> &'static str {
     static MARK: OnceLock<String> = OnceLock::new();
     MARK.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)))
 }
 
-/// The text as it goes to standard output, by way of [`crate::output`].
+/// Colours text for standard output. The result must be written through [`crate::output`].
 #[must_use]
 pub fn paint(text: &str, mark: Mark) -> String {
     painted(text, mark, on_stdout())
 }
 
-/// The text as it goes to standard error, by way of [`crate::output`].
+/// Colours text for standard error. The result must be written through [`crate::output`].
 #[must_use]
 pub fn paint_error(text: &str, mark: Mark) -> String {
     painted(text, mark, on_stderr())
@@ -78,7 +78,7 @@ fn from_environment(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// See <https://no-color.org>: the variable counts when it is not empty.
+/// Returns whether to use colours. `NO_COLOR` applies if it is not empty; see <https://no-color.org>.
 fn wanted(when: ColorWhen, terminal: bool, variable: &dyn Fn(&str) -> Option<String>) -> bool {
     match when {
         ColorWhen::Always => true,

@@ -1,4 +1,4 @@
-//! Following a change: what happens as lines, and on a terminal where it stands, drawn anew in place.
+//! Follows the progress of a change. Prints its events as lines and, on a terminal, shows a live status panel.
 
 mod panel;
 
@@ -14,18 +14,18 @@ use crate::exit::{Exit, Stopped};
 use crate::output::{self, Panel};
 use crate::style::paint_error;
 
-/// What a change waits for is shown when nothing has moved for so long: most waits are over before.
+/// Time without progress after which a change's blockers are shown. Most blockers clear sooner.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The minimum time between two lines about the same blocker, if the output is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Shows how a change goes on, each thing once.
+/// Follows a change, and prints each of its events once.
 #[derive(Debug)]
 pub struct Watch {
     environment: Environment,
     shown: Shown,
     give_up_when_stuck: bool,
-    /// Whether the change is sure to be there: a record of it was seen, or its plan was acknowledged.
+    /// Whether the change is known to exist, because a record of it was received or its plan was acknowledged.
     is_known: bool,
     events_shown: usize,
     blockers_shown: ShownBlockers,
@@ -49,19 +49,19 @@ impl ShownBlockers {
     }
 }
 
-/// What is shown.
+/// The output mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shown {
-    /// Nothing.
+    /// No output.
     Nothing,
-    /// Lines for people.
+    /// Human-readable lines.
     Lines,
-    /// Each record as JSON.
+    /// One JSON object per record.
     Json,
 }
 
 impl Shown {
-    /// JSON if it was asked for.
+    /// Returns `Json` if `json` is set, and `Lines` otherwise.
     #[must_use]
     pub fn json_if(json: bool) -> Shown {
         if json { Shown::Json } else { Shown::Lines }
@@ -69,7 +69,7 @@ impl Shown {
 }
 
 impl Watch {
-    /// Begins with nothing shown.
+    /// Creates a watch that has not printed anything yet.
     #[must_use]
     pub fn new(shown: Shown, environment: &Environment) -> Watch {
         Watch {
@@ -83,24 +83,26 @@ impl Watch {
         }
     }
 
-    /// Ends with an error, instead of waiting, once a node has said that it cannot run the new version.
+    /// Makes the watch fail instead of waiting if the change needs intervention, for example because a node cannot run
+    /// the new version.
     #[must_use]
     pub fn give_up_when_stuck(mut self) -> Watch {
         self.give_up_when_stuck = true;
         self
     }
 
-    /// Of a change whose plan was acknowledged just now.
+    /// Marks the change as known to exist, because its plan was just acknowledged.
     #[must_use]
     pub fn of_planned(mut self) -> Watch {
         self.is_known = true;
         self
     }
 
-    /// Follows the change until `done` says so of a record, which it gives.
+    /// Follows the change until `done` returns true for a record, and returns that record.
     ///
     /// # Errors
-    /// The change ended otherwise, cannot go on ([`Watch::give_up_when_stuck`]), or the cluster gave no answer.
+    /// The change ended without satisfying `done`, it is stuck (see [`Watch::give_up_when_stuck`]), or the cluster did
+    /// not respond.
     pub async fn until(
         mut self,
         admin: &Admin,
@@ -161,7 +163,7 @@ impl Watch {
                 }
                 self.events_shown = record.history.len();
                 self.draw(record);
-                // A rehearsal moves all the time, and is waited for all the same.
+                // A rehearsal produces records continuously, so its blockers would never be shown after a timeout.
                 if record.rehearsal.is_some() && !self.panel.is_seen() {
                     self.show_blockers(record)?;
                 }
@@ -192,7 +194,7 @@ impl Watch {
     }
 }
 
-/// No node tells any more how a change goes on that is in the log: it goes on all the same.
+/// Returns the error for losing contact while following a change. The change is already in the log, so it continues.
 #[must_use]
 pub fn lost(change: u64, error: client::Error) -> Stopped {
     let why = reason(&error);
@@ -213,8 +215,8 @@ pub fn lost(change: u64, error: client::Error) -> Stopped {
     }
 }
 
-/// Whether a node has said that it cannot run the new version, most often since the module is at fault, on every node; or its
-/// rehearsal says that it should not answer.
+/// Returns an error if the change cannot switch without intervention: its rehearsal failed, stored rows are
+/// incompatible, or a node cannot run the new version. The last case usually means that the module is faulty.
 fn stuck(record: &ChangeRecord) -> Option<Stopped> {
     let before_switch = matches!(record.stage, Stage::Preparing | Stage::Ready);
     if let Some(stuck) = record
@@ -254,7 +256,7 @@ fn stuck(record: &ChangeRecord) -> Option<Stopped> {
     Some(Stopped::failed(what, remedy).coded("change_stuck"))
 }
 
-/// Rows did not come through, so that it waits for a person.
+/// Returns the error for rows that failed verification, which requires a decision by the operator.
 fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> Stopped {
     let id = record.id;
     let what = format!(
@@ -272,7 +274,7 @@ fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> Stopped {
     Stopped::failed(what, remedy).coded("change_stuck")
 }
 
-/// Whether more came out otherwise than may, so that it waits for a person.
+/// Returns an error if the rehearsal found nondeterminism, a trap, or more differences than allowed.
 fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option<Stopped> {
     let max = rehearsal.asked.differences_max.unwrap_or(0);
     let id = record.id;
@@ -307,7 +309,7 @@ fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
     Some(Stopped::failed(what, remedy).coded("change_stuck"))
 }
 
-/// A blocker says for how long it has lasted, and is the same one a second later.
+/// Strips digits, so that a blocker is recognized as the same one when only its duration or counts change.
 fn without_digits(text: &str) -> String {
     text.replace(|c: char| c.is_ascii_digit(), "")
 }

@@ -1,5 +1,5 @@
-//! A node as it shows itself: its own measures, those of its process and its disk, and the times of its entries, for the
-//! edge to serve. Here, because the edge and the node do not know each other.
+//! Supplies the edge with the metrics of the node, its process and its disk, and with entry timings. This code is in
+//! the binary crate because the edge and the node do not depend on each other.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use node::{Node, Observed};
 use crate::config::Config;
 use crate::log;
 
-/// What the page shows beside what the edge counts.
+/// The source of the metrics that the edge does not collect itself.
 struct Watched {
     environment: Environment,
     observed: Arc<Observed>,
@@ -25,7 +25,7 @@ struct Watched {
     started: Moment,
 }
 
-/// What the edge is to show of this node.
+/// Returns the observability options for this node's edge.
 #[must_use]
 pub fn options(config: &Config, environment: &Environment, node: &Node, keeper: Option<Arc<Keeper>>) -> ObserveOptions {
     let observed = node.observed();
@@ -93,7 +93,7 @@ impl Watched {
         self.disk_part(page);
     }
 
-    /// The names are those that Prometheus' own client libraries use.
+    /// Adds process metrics, with the standard names from the Prometheus client libraries.
     fn process_part(&self, page: &mut Page) {
         let usage = self.environment.system.usage().ok();
         let mut resident = page.gauge("process_resident_memory_bytes", "Memory that the process holds.");

@@ -24,11 +24,10 @@ pub struct BurstClient {
     pub shared: Arc<Shared>,
     /// The address of its node.
     pub address: String,
-    /// The largest value that it writes, in bytes; none if it only reads.
+    /// The maximum size of the values that it writes, in bytes, or `None` if it only reads.
     pub value_bytes_max: Option<u64>,
     /// The time at which it stops.
     pub until: Nanos,
-    /// Its random numbers.
     pub dice: Dice,
 }
 

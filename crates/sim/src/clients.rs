@@ -1,4 +1,5 @@
-//! The clients: the real client library on simulated sockets, sending transfers, registers and reads.
+//! Simulated clients, which use the real client library over simulated sockets to send transfers, register writes and
+//! reads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,20 +17,20 @@ use crate::history::{History, Outcome};
 use crate::oracles::linearizable::Action;
 use crate::world::{Dice, Nanos, World};
 
-/// Accounts that the ledger begins with, and what each holds.
+/// The number of accounts with which the ledger starts.
 pub const ACCOUNTS: u64 = 12;
-/// In cents.
+/// The initial balance of each account, in cents.
 pub const BALANCE: i64 = 10_000;
-/// The least number of registers that clients write and read.
+/// The minimum number of registers that clients write and read.
 pub const REGISTERS_MIN: u64 = 4;
 
-/// What all clients share.
+/// The state that all clients share.
 pub struct Shared {
-    /// The world, for its time.
+    /// The simulated world, which provides the time.
     pub world: World,
-    /// What they have seen.
+    /// The operations and results that the clients have observed.
     pub history: Mutex<History>,
-    /// They end after what they are at.
+    /// Tells the clients to stop after their current request.
     pub stop: AtomicBool,
     /// Addresses of the nodes.
     pub addresses: Vec<String>,
@@ -37,7 +38,7 @@ pub struct Shared {
     pub registers: u64,
 }
 
-/// One client.
+/// A simulated client.
 pub struct Sender {
     shared: Arc<Shared>,
     environment: Environment,
@@ -46,11 +47,11 @@ pub struct Sender {
     client: Client,
     admin: Admin,
     sent: u64,
-    /// Between two requests, at most.
+    /// The maximum pause between two requests.
     pause: Duration,
 }
 
-/// The name of an account.
+/// Returns the id of the account with the given number.
 #[must_use]
 pub fn account(number: u64) -> String {
     format!("account-{number:02}")
@@ -67,10 +68,11 @@ pub fn read_index(answer: &Result<RowAnswer, Error>) -> Option<u64> {
 }
 
 impl Sender {
-    /// A client that knows the founder and one node more at first, or all: that one may be lost for good.
+    /// Creates a client that initially knows either all nodes, or the founder and one random node. It knows more than
+    /// one because a node may be lost permanently.
     ///
     /// # Errors
-    /// The options are refused, which is a mistake of the simulator.
+    /// Fails if the client options are invalid, which is a bug in the simulator.
     pub fn new(
         shared: &Arc<Shared>,
         environment: Environment,
@@ -100,7 +102,7 @@ impl Sender {
         })
     }
 
-    /// Sends until it is told to stop.
+    /// Sends requests until `stop` is set.
     pub async fn run(mut self) {
         while !self.shared.stop.load(Ordering::Relaxed) {
             let most = u64::try_from(self.pause.as_micros()).unwrap_or(u64::MAX);
@@ -138,7 +140,7 @@ impl Sender {
             return;
         };
         self.set(&id, Outcome::Pending);
-        // Some belong to no session: then nobody may send them again once they may have been received.
+        // Some transfers have no session, so they must not be retried once they may have been received.
         let answer = match self.dice.below(4) {
             0 => {
                 let traced = self.admin.submit_traced("ledger", "transfer", 1, payload).await;
@@ -184,7 +186,7 @@ impl Sender {
 
     async fn write(&mut self) {
         let key = self.key();
-        // As JSON, so that it comes back as it was sent.
+        // The value is valid JSON, so that it is returned exactly as it was sent.
         let value = format!("\"{}-{}\"", self.number, self.sent);
         let payload = format!("{key}{value}");
         let now = self.now();
@@ -245,7 +247,7 @@ impl Sender {
         self.shared.history.lock().sums.push((now, sum));
     }
 
-    /// Of sixteen bytes, as the application asks.
+    /// Returns a random register key. It is 16 bytes long, as the `bench` application requires.
     fn key(&mut self) -> String {
         format!("register-{:07}", self.dice.below(self.shared.registers))
     }

@@ -1,4 +1,4 @@
-//! Many seeds, one behind the other, on several threads; each run has a thread of its own.
+//! Runs many seeds on several threads. Each run gets a new thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -8,29 +8,29 @@ use std::time::{Duration, Instant};
 use crate::run::{Report, run};
 use crate::script::Script;
 
-/// A guest's stack and the simulation's.
+/// The stack size of a run's thread, which must hold both the simulation's stack and a guest's.
 const STACK_BYTES: usize = 144 << 20;
 
-/// What came of many runs.
+/// The summary of many runs.
 #[derive(Debug, Clone, Default)]
 pub struct Explored {
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
-    /// Seconds of simulated time in all.
+    /// The total simulated time in seconds.
     pub simulated_seconds: f64,
-    /// Commands that were acknowledged in all.
+    /// The total number of acknowledged commands.
     pub acknowledged: u64,
     /// Real time that the exploration took.
     pub elapsed: Duration,
-    /// Seeds with what did not hold.
+    /// The seeds that failed, each with its violation.
     pub failures: Vec<(u64, String)>,
 }
 
-/// Runs a script on a thread of its own.
+/// Runs a script on a new thread.
 ///
 /// # Errors
-/// It cannot be set up, or the simulator itself has a mistake.
-#[allow(clippy::disallowed_methods)] // the simulator is no part of a node: its runs need real threads
+/// Fails if the run cannot be set up, or if the simulator has a bug.
+#[allow(clippy::disallowed_methods)] // The simulator is not part of a node, and its runs need real threads.
 pub fn run_apart(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     let script = script.clone();
     let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
@@ -42,11 +42,11 @@ pub fn run_apart(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
         .unwrap_or_else(|_| Err(anyhow::anyhow!("the simulator's thread panicked")))
 }
 
-/// Runs scripts on two threads, and gives each report in the order of its script.
+/// Runs scripts on two threads, and returns the reports in the order of the scripts.
 ///
 /// # Errors
-/// One cannot be set up, or the simulator itself has a mistake.
-#[allow(clippy::disallowed_methods)] // as above: real threads
+/// Fails if a run cannot be set up, or if the simulator has a bug.
+#[allow(clippy::disallowed_methods)] // The simulator's runs need real threads.
 pub fn run_all(scripts: &[Script]) -> anyhow::Result<Vec<Report>> {
     let next = AtomicUsize::new(0);
     let run_some = || {
@@ -69,17 +69,17 @@ pub fn run_all(scripts: &[Script]) -> anyhow::Result<Vec<Report>> {
     reports.into_iter().map(|(_, report)| report).collect()
 }
 
-/// How long is explored.
+/// The condition that ends an exploration.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Bound {
-    /// For so long.
+    /// Stop after this much real time.
     Time(Duration),
-    /// Up to the first failure, or so many seeds.
+    /// Stop at the first failure, or after this many seeds.
     FirstFailure(u64),
 }
 
-/// Runs seeds from `first` on up to a bound, on so many threads, and tells of each failure as it comes.
-#[allow(clippy::disallowed_methods)] // real time bounds an exploration, and decides nothing in a run
+/// Runs seeds from `first` until `bound` is reached, on `threads` threads. Calls `tell` for each failure as it occurs.
+#[allow(clippy::disallowed_methods)] // Real time only bounds the exploration, and does not affect any run.
 pub fn explore(first: u64, bound: Bound, threads: usize, tell: impl Fn(u64, &str) + Sync) -> Explored {
     let next = AtomicU64::new(first);
     let (began, failed) = (Instant::now(), AtomicBool::new(false));
@@ -113,7 +113,7 @@ pub fn explore(first: u64, bound: Bound, threads: usize, tell: impl Fn(u64, &str
 }
 
 impl Explored {
-    /// Runs one seed more.
+    /// Runs one more seed.
     fn add(&mut self, seed: u64, tell: &impl Fn(u64, &str)) {
         self.seeds += 1;
         let failure = match run_apart(&crate::plan::plan(seed), false) {

@@ -1,4 +1,4 @@
-//! The simulated cluster's nodes: each with a machine of its own, on which its process lives, dies and lives again.
+//! The nodes of the simulated clusters. Each has a machine on which its process can be started, killed and restarted.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -20,54 +20,55 @@ use store::state::Backend;
 use crate::oracles::complaints;
 use crate::world::{Birth, Dice, Farewell, Host, JournalBackend, Life, LifeId, NodeClock, SimDisk, SimNetwork, World};
 
-/// Where every node serves clients.
+/// The port on which every node serves clients.
 pub const HTTP_PORT: u16 = 7070;
-/// Where every node serves its peers.
+/// The port on which every node serves its peers.
 pub const PEER_PORT: u16 = 7071;
 /// The port for Kafka clients, if the script has the Kafka workload.
 pub const KAFKA_PORT: u16 = 9092;
 
-/// Tells a node's machine: from 1, as in its address.
+/// The number of a node's machine. It starts at 1, and is part of the machine's address.
 pub type Number = u8;
-/// Who founds the first cluster.
+/// The machine that founds the first cluster.
 pub const FIRST: Number = 1;
 
-/// What a node shows of itself to whoever looks from outside the world.
+/// The state of a node that the simulator can observe from outside the simulated world.
 #[derive(Default)]
 pub struct Shown {
-    /// The node as it serves, since it does.
+    /// The node's cluster handle, once it is serving.
     pub cluster: Option<Arc<dyn Cluster>>,
-    /// Its log.
+    /// The node's log, once it is serving.
     pub log: Option<Log>,
-    /// How often it has begun to serve, restarts by itself included.
+    /// The number of times that the process has started serving, including internal restarts.
     pub began: u64,
-    /// Why its process has ended by itself, or that it was asked to.
+    /// The reason that the process exited, if it has.
     pub ended: Option<Ended>,
     /// The last warning that the process has logged.
     pub warning: Option<String>,
 }
 
-/// How a process has ended.
+/// The reason that a process exited.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ended {
-    /// As it was asked to.
+    /// It was asked to stop.
     Asked,
-    /// By itself, with the reason.
+    /// It stopped without being asked, for the given reason.
     ByItself(String),
-    /// By itself, because the cluster goes on without it.
+    /// It stopped because it was removed from the cluster.
     Removed(String),
 }
 
-/// Sizes of a simulated node, small so that everything happens often.
+/// Size limits of a simulated node. They are small, so that rotations, snapshots and scans happen often.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sizes {
-    /// Bytes of a segment of the log.
+    /// The size of a log segment in bytes.
     pub log_segment_bytes: u64,
-    /// Bytes of entries after which a snapshot is made.
+    /// The log growth, in bytes, after which a snapshot is created.
     pub snapshot_log_bytes: u64,
-    /// Entries kept behind it.
+    /// The number of entries retained before a snapshot's index.
     pub log_keep_entries: u64,
-    /// Bytes of snapshots and log kept so that replay can cross a change; zero: none, and the log is purged often.
+    /// Bytes of snapshots and log retained so that replay can span a change. With zero, nothing is retained and the log
+    /// is purged often.
     pub replay_keep_bytes: u64,
     /// Seconds between two scans.
     pub scan_seconds: u64,
@@ -85,27 +86,25 @@ impl Default for Sizes {
     }
 }
 
-/// One machine with its process.
+/// A simulated machine and its process.
 pub struct Machine {
-    /// Which.
     pub number: Number,
-    /// Who has founded its cluster.
+    /// The machine that founded this machine's cluster.
     pub founder: Number,
-    /// Its disk, which outlives every process.
+    /// The machine's disk, which outlives its processes.
     pub disk: SimDisk,
-    /// Its clock.
     pub clock: NodeClock,
-    /// The process that runs, if one does.
+    /// The running process, if there is one.
     pub life: Option<Life>,
-    /// What it shows.
+    /// The observable state of the current process.
     pub shown: Arc<Mutex<Shown>>,
-    /// Whether it has no power.
+    /// Whether the machine is powered off.
     pub dark: bool,
-    /// What its binary knows.
+    /// The highest level that the machine's binary supports.
     level_max: Level,
-    /// How long compiling a module takes.
+    /// The simulated time that compiling a module takes.
     compile_time: Duration,
-    /// Processes that it has had.
+    /// The number of processes that have been started on the machine.
     pub lives: u64,
     /// The reason for the last exit that was not requested.
     last_exit: Option<String>,
@@ -114,7 +113,7 @@ pub struct Machine {
     dice: Dice,
 }
 
-/// All machines.
+/// All simulated machines.
 pub struct Fleet {
     world: World,
     network: SimNetwork,
@@ -122,15 +121,16 @@ pub struct Fleet {
     sizes: Sizes,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
-    /// By number, from 1.
+    /// The machines, ordered by number. Invariant: machine `n` is at index `n - 1`.
     pub machines: Vec<Machine>,
 }
 
 impl Fleet {
-    /// Machines that are all off, with binaries that know that level: so many of one cluster, and so many of another one.
+    /// Creates `nodes` machines for the first cluster and `beside` machines for a second one. None is running yet, and
+    /// their binaries support `level_max`.
     ///
     /// # Errors
-    /// The configuration is refused, which is a mistake of the simulator.
+    /// Fails if the configuration is invalid, which is a bug in the simulator.
     pub fn new(
         world: &World,
         network: &SimNetwork,
@@ -153,7 +153,8 @@ impl Fleet {
         })
     }
 
-    /// One machine more of the first cluster, that is off; none when there are as many as there may be. A `learner` is to follow without a vote.
+    /// Adds a machine to the first cluster without starting it, as a learner if `learner` is set. Returns `None` if the
+    /// maximum number of machines has been reached.
     pub fn add(&mut self, learner: bool) -> Option<Number> {
         let number = Number::try_from(self.machines.len() + 1)
             .ok()
@@ -164,7 +165,7 @@ impl Fleet {
         Some(number)
     }
 
-    /// The machine of that number.
+    /// Returns the machine with the given number.
     #[must_use]
     pub fn machine(&self, number: Number) -> Option<&Machine> {
         self.machines.get(usize::from(number).checked_sub(1)?)
@@ -174,7 +175,7 @@ impl Fleet {
         self.machines.get_mut(usize::from(number).checked_sub(1)?)
     }
 
-    /// Starts a node's process, if none runs.
+    /// Starts a node's process, unless it is already running.
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network) = (self.world.clone(), self.network.clone());
@@ -208,12 +209,12 @@ impl Fleet {
         world.trace(format_args!("start {number}"));
     }
 
-    /// Kills a node's process, as with SIGKILL: what it wrote stays, its connections are reset.
+    /// Kills a node's process, as with SIGKILL. Its writes are preserved, and its connections are reset.
     pub fn kill(&mut self, number: Number) {
         self.end(number, Farewell::Reset);
     }
 
-    /// A machine loses its power: what was not synced may be gone, and nobody is told.
+    /// Cuts a machine's power. Unsynced writes may be lost, and its peers are not notified.
     pub fn lose_power(&mut self, number: Number) {
         self.end(number, Farewell::Silence);
         let network = self.network.clone();
@@ -242,7 +243,7 @@ impl Fleet {
         drop(shown);
     }
 
-    /// The highest level that a node's binary knows, from its next start on.
+    /// Sets the highest level that a node's binary supports, starting with its next start.
     pub fn set_binary(&mut self, number: Number, level_max: Level) -> Option<()> {
         self.machine_mut(number).map(|machine| machine.level_max = level_max)
     }
@@ -259,7 +260,8 @@ impl Fleet {
         }
     }
 
-    /// Sees to processes that have ended by themselves, and to machines whose disk took the power away.
+    /// Cleans up after the process `life` if it has exited, or if its disk has triggered a power loss. In either case,
+    /// returns its machine's number.
     pub fn reap(&mut self, life: LifeId) -> Option<Number> {
         let is_of = |machine: &&mut Machine| machine.life.as_ref().is_some_and(|it| it.id == life);
         let machine = self.machines.iter_mut().find(is_of)?;
@@ -276,25 +278,26 @@ impl Fleet {
         None
     }
 
-    /// The machine on which a life runs.
+    /// Returns the machine on which the process `life` runs.
     #[must_use]
     pub fn of_life(&self, life: LifeId) -> Option<&Machine> {
         let is_of = |machine: &&Machine| machine.life.as_ref().is_some_and(|it| it.id == life);
         self.machines.iter().find(is_of)
     }
 
-    /// The machines of a cluster.
+    /// Returns the machines of a cluster.
     pub fn of_cluster(&self, founder: Number) -> impl Iterator<Item = &Machine> {
         self.machines.iter().filter(move |machine| machine.founder == founder)
     }
 
-    /// Who founded the clusters, one each.
+    /// Returns the founder of each cluster.
     #[must_use]
     pub fn founders(&self) -> BTreeSet<Number> {
         self.machines.iter().map(|machine| machine.founder).collect()
     }
 
-    /// Who leads a cluster, as the node itself sees it, in the highest term that is shown.
+    /// Returns the node that considers itself the cluster's leader. If several do, returns the one with the highest
+    /// term.
     #[must_use]
     pub fn leader(&self, founder: Number) -> Option<Number> {
         let leads = |machine: &Machine| {
@@ -307,7 +310,7 @@ impl Fleet {
             .map(|(_, number)| number)
     }
 
-    /// The addresses of a cluster's ports for clients, by number.
+    /// Returns the client addresses of a cluster's nodes, ordered by number.
     #[must_use]
     pub fn addresses(&self, founder: Number) -> Vec<String> {
         let address = |machine: &Machine| Host(machine.number).address(HTTP_PORT).to_string();
@@ -354,14 +357,14 @@ impl Machine {
         })
     }
 
-    /// What the node says of itself, while it serves.
+    /// Returns the node's status, if it is serving.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
         let cluster = self.shown.lock().cluster.clone()?;
         Some(cluster.status())
     }
 
-    /// Why its process has ended by itself.
+    /// Returns the reason that the process exited, if it was not asked to.
     #[must_use]
     pub fn stopped_by_itself(&self) -> Option<String> {
         match &self.shown.lock().ended {
@@ -370,7 +373,7 @@ impl Machine {
         }
     }
 
-    /// Explains, in the node's own words, why it does not serve.
+    /// Explains why the node is not serving, quoting its last warning and exit reason.
     #[must_use]
     pub fn why_not_serving(&self) -> String {
         let state = if self.life.is_some() {
@@ -384,20 +387,20 @@ impl Machine {
         format!("{state}{}{}", warning.unwrap_or_default(), exit.unwrap_or_default())
     }
 
-    /// Whether the cluster goes on without it.
+    /// Returns whether the process exited because the node was removed from the cluster.
     #[must_use]
     pub fn was_removed(&self) -> bool {
         matches!(self.shown.lock().ended, Some(Ended::Removed(_)))
     }
 
-    /// Its disk as its operator has it while no process runs.
+    /// Returns the disk as an operator can access it while no process is running.
     #[must_use]
     pub fn offline_disk(&self) -> Arc<dyn Disk> {
         Arc::new(self.disk.of_life(Arc::default()))
     }
 }
 
-/// What a node is called: a, b, c, …
+/// Returns a node's name: a, b, c, …
 #[must_use]
 pub fn name(number: Number) -> String {
     let letter = char::from(b'a' + number.saturating_sub(1) % 26);
@@ -407,13 +410,13 @@ pub fn name(number: Number) -> String {
     }
 }
 
-/// Where every node's data lies on its disk.
+/// Returns the path of the data directory, which is the same on every machine.
 #[must_use]
 pub fn data() -> PathBuf {
     PathBuf::from("/data")
 }
 
-/// What the process does: as `seachange serve`, over another state store.
+/// The main function of a node's process. It behaves like `seachange serve`, but uses a different state store.
 async fn process(
     (config, level_max): (Config, Level),
     environment: Environment,
@@ -478,7 +481,7 @@ async fn process(
     shown.lock().ended = Some(ended);
 }
 
-/// A machine of the clients' side: no disk that matters, and a process that is never killed.
+/// Starts a process on a client machine. Its disk is irrelevant, and it is never killed.
 #[must_use]
 pub fn outsider(world: &World, network: &SimNetwork, dice: &Dice, host: Host) -> Life {
     let disk = SimDisk::new(world, dice.split(1));

@@ -1,4 +1,4 @@
-//! The follower: keeps a copy of the ledger's accounts by the public API, as whoever copies a table would.
+//! A client that maintains a copy of the ledger's accounts by following the table's change feed through the public API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use client::{Admin, Error, Options};
 use environment::Environment;
 use parking_lot::Mutex;
 
-/// The table that it copies.
+/// The application and table that it copies.
 pub const FOLLOWED: (&str, &str) = ("ledger", "accounts");
-/// What it is called.
+/// The client's name.
 const NAME: &str = "follower";
-/// Before it tries again what failed.
+/// The delay before a retry.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The copy: what each account holds.
+/// The copy of the table: each account's balance.
 pub type Copied = BTreeMap<Bytes, i64>;
 
-/// Follows until its process ends.
+/// Returns a task that follows the feed until its process ends.
 ///
 /// # Errors
-/// The options are refused, which is a mistake of the simulator.
+/// Fails if the client options are invalid, which is a bug in the simulator.
 pub fn follow(
     environment: &Environment,
     addresses: Vec<String>,
@@ -44,7 +44,7 @@ pub fn follow(
                 match changes.next().await {
                     Ok(Some(change)) => take(&mut copied.lock(), change),
                     Err(error) if error.code() == Code::FeedOff => {
-                        // Where that fails it is asked for again, once it is off still.
+                        // If this request fails, the feed is still off on the next attempt, which repeats the request.
                         admin.switch_feed(application, table, true).await.ok();
                         break;
                     }
@@ -67,7 +67,7 @@ fn take(copied: &mut Copied, change: RowChange) {
     }
 }
 
-/// What an account holds, in whichever shape its document is.
+/// Returns an account's balance from a document in either shape.
 #[must_use]
 pub fn balance(document: &[u8]) -> i64 {
     let account: serde_json::Value = serde_json::from_slice(document).unwrap_or_default();

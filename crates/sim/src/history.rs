@@ -1,49 +1,49 @@
-//! What the clients asked and were told, in simulated time.
+//! The history of the clients' requests and responses, in simulated time.
 
 use std::collections::BTreeMap;
 
 use crate::oracles::linearizable::{Action, Operation};
 use crate::world::Nanos;
 
-/// What a client knows of a transfer that it sent.
+/// The outcome of a transfer, as far as the client that sent it knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// There is no answer yet.
+    /// No response has arrived yet.
     Pending,
-    /// It was applied, at that entry.
+    /// The transfer was applied at the given index.
     Applied(u64),
-    /// The application declined it: nothing was changed.
+    /// The application refused the transfer, so it had no effect.
     Refused,
-    /// The cluster said that it failed: nothing was changed.
+    /// The cluster reported that the transfer failed, so it had no effect.
     Failed(String),
-    /// Surely nothing was done.
+    /// The transfer was definitely not applied.
     NotDone,
-    /// It may have been applied, once at most.
+    /// The transfer may have been applied, at most once.
     Unknown,
 }
 
-/// Everything that all clients have seen.
+/// The observations of all clients.
 #[derive(Debug, Default)]
 pub struct History {
     /// Transfers, by id.
     pub transfers: BTreeMap<String, Outcome>,
     /// Operations on registers, by key.
     pub registers: BTreeMap<String, Vec<Operation>>,
-    /// Sums of all balances that linearizable queries gave, with when.
+    /// The sums of all balances that linearizable queries returned, each with its time.
     pub sums: Vec<(Nanos, i64)>,
-    /// When the last command was acknowledged.
+    /// The time at which the last command was acknowledged.
     pub acknowledged_at: Nanos,
-    /// Commands that were acknowledged.
+    /// The number of acknowledged commands.
     pub acknowledged: u64,
     /// The highest log index of an acknowledged command.
     pub written: u64,
     /// A read that missed an acknowledged command, until the run reports it.
     pub stale_read: Option<String>,
-    /// Requests that failed, by what they said.
+    /// The number of failed requests, by error code.
     pub errors: BTreeMap<String, u64>,
 }
 
-/// A place among the operations on a register.
+/// A handle to a recorded operation on a register.
 #[derive(Debug, Clone)]
 pub struct Called {
     key: String,
@@ -51,7 +51,7 @@ pub struct Called {
 }
 
 impl History {
-    /// A client has sent something for a register.
+    /// Records the start of an operation on a register.
     pub fn call(&mut self, key: &str, now: Nanos, action: Action) -> Called {
         let operations = self.registers.entry(key.to_owned()).or_default();
         operations.push(Operation {
@@ -65,7 +65,7 @@ impl History {
         }
     }
 
-    /// Its answer has come; with `action`, what was read.
+    /// Records the response to an operation. For a read, `action` contains the value that was read.
     pub fn answer(&mut self, called: &Called, now: Nanos, action: Option<Action>) {
         let operations = self.registers.get_mut(&called.key);
         if let Some(operation) = operations.and_then(|all| all.get_mut(called.at)) {
@@ -74,7 +74,7 @@ impl History {
         }
     }
 
-    /// Surely nothing was done: as if it had read something, and got no answer.
+    /// Marks an operation as definitely not applied, by turning it into a read without a response.
     pub fn take_back(&mut self, called: &Called) {
         let operations = self.registers.get_mut(&called.key);
         if let Some(operation) = operations.and_then(|all| all.get_mut(called.at)) {
@@ -82,7 +82,7 @@ impl History {
         }
     }
 
-    /// A command was acknowledged.
+    /// Records that a command was acknowledged.
     pub fn acknowledge(&mut self, now: Nanos) {
         self.acknowledged_at = now;
         self.acknowledged += 1;
@@ -101,7 +101,7 @@ impl History {
         }
     }
 
-    /// A request failed.
+    /// Records a failed request.
     pub fn error(&mut self, what: &str) {
         *self.errors.entry(what.to_owned()).or_default() += 1;
     }

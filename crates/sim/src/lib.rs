@@ -1,8 +1,8 @@
-//! Deterministic simulation of whole nodes: a cluster, its clients and its operator in one thread, on simulated time,
-//! network and disks, put together by the very `assemble` that production runs.
+//! Deterministic simulation of complete nodes. A cluster, its clients and its operator run in one thread, with a
+//! simulated clock, network and disks. The nodes are built by the same `assemble` function as in production.
 //!
-//! A seed gives a plan ([`plan`]), a plan gives a run ([`run`]), and the same plan gives the same run, byte for byte.
-//! Nothing of ours depends on this crate, and no node knows that it is simulated.
+//! A seed determines a plan ([`plan`]), and a plan determines a run ([`run`]), byte for byte. No other crate depends on
+//! this one, and the nodes contain no simulation-specific code.
 
 pub mod burst;
 pub mod clients;

@@ -1,4 +1,4 @@
-//! `sim`: simulated clusters from seeds and scripts.
+//! `sim`: runs simulated clusters from seeds and scripts.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,28 +13,28 @@ use sim::run::Report;
 use sim::script::Script;
 use sim::shrink::shrink;
 
-/// Simulates whole clusters, deterministically: the same seed gives the same run.
+/// Simulate whole clusters deterministically: the same seed always gives the same run
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Runs the plan of that seed
+    /// Run the plan of this seed
     #[arg(long)]
     seed: Option<u64>,
-    /// Explores new seeds for so many minutes
+    /// Explore new seeds for this many minutes
     #[arg(long)]
     minutes: Option<f64>,
-    /// Explores so many seeds, up to the first that fails
+    /// Explore this many seeds, stopping at the first failure
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed to explore
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Threads to explore on
+    /// Number of threads for exploration
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Writes every event of the run to that file
+    /// Write every event of the run to this file
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// Log lines of the nodes to show, as in info or node=debug
+    /// Filter for the nodes' log output, such as info or node=debug
     #[arg(long, default_value = "off", global = true)]
     log: String,
     #[command(subcommand)]
@@ -43,23 +43,23 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Prints the plan of a seed as a script
+    /// Print the plan of a seed as a script
     Plan {
         /// The seed
         #[arg(long)]
         seed: u64,
     },
-    /// Makes the plan of a seed that fails shorter, and prints it as a script
+    /// Minimize the plan of a failing seed, and print it as a script
     Shrink {
         /// The seed
         #[arg(long)]
         seed: u64,
     },
-    /// Runs scripts, and compares what they print with what is recorded
+    /// Run scripts, and compare their output with the recorded output
     Scenario {
-        /// The scripts
+        /// The script files
         files: Vec<PathBuf>,
-        /// Records what they print now
+        /// Record the current output as the expected output
         #[arg(long)]
         accept: bool,
     },

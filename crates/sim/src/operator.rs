@@ -1,4 +1,4 @@
-//! The operator: what a person would do to the cluster, by the public API, from a machine of their own.
+//! The simulated operator, which administers the cluster through the public API from a separate machine.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -16,17 +16,17 @@ use seachange::package::{Package, PackagedCode, PlanOptions};
 
 use crate::clients::{ACCOUNTS, BALANCE, account};
 
-/// What every cluster runs.
+/// The applications that every cluster runs.
 const APPLICATIONS: [&str; 2] = ["ledger", "bench"];
-/// For how long the operator tries one thing.
+/// The deadline for one operator request.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long an operator who looks after all nodes waits for one of them, and between two rounds.
+/// When the operator polls all nodes: the deadline for each node, and the pause between rounds.
 const ROUND: Duration = Duration::from_secs(1);
 
 const POISON: &str = "application = \"poison\"\nversion = 1\n\n[[commands]]\nname = \"drink\"\n";
 
-/// The operator.
+/// A client that performs administrative actions.
 #[derive(Clone)]
 pub struct Operator {
     environment: Environment,
@@ -35,25 +35,25 @@ pub struct Operator {
     admin: Admin,
 }
 
-/// What an operator can decide of a change.
+/// An operator's decision about a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Let it switch whatever its rehearsal found.
+    /// Allow the change to switch regardless of its rehearsal's findings.
     Approve,
-    /// Take it back.
+    /// Revert the change.
     Revert,
-    /// Make it final.
+    /// Finalize the change.
     Finalize,
-    /// Let it stay beyond its deadline.
+    /// Confirm the change, so that it is not reverted at its deadline.
     Confirm,
-    /// Give it up before the switch.
+    /// Abort the change before its switch.
     Abort,
 }
 
-/// A version of an application that the operator can bring in.
+/// Returns the package of an application version that the operator can install.
 ///
 /// # Errors
-/// There is none of that name and number.
+/// Fails if there is no such application version.
 pub fn package(application: &str, version: u32) -> anyhow::Result<Package> {
     let package = load(application, version)?;
     keep_compiled(&package)?;
@@ -106,7 +106,7 @@ fn load(application: &str, version: u32) -> anyhow::Result<Package> {
     }
 }
 
-/// Version 2 again, with indexes over its accounts.
+/// Returns version 4 of the ledger, which is version 2 with indexes on its accounts.
 fn ledger_4() -> anyhow::Result<Package> {
     let mut package = ledger_2()?;
     package.manifest.version = 4;
@@ -123,7 +123,8 @@ fn ledger_4() -> anyhow::Result<Package> {
     Ok(package)
 }
 
-/// Version 2 again, whose accounts lie in a new table of the same name: all of their fields move there.
+/// Returns version 5 of the ledger, which is version 2 with a move of all account fields to a new table of the same
+/// name.
 fn ledger_5() -> anyhow::Result<Package> {
     let mut package = ledger_2()?;
     package.manifest.version = 5;
@@ -136,7 +137,7 @@ fn ledger_5() -> anyhow::Result<Package> {
     Ok(package)
 }
 
-/// A rehearsal that expects what the ledger's versions from 2 on do otherwise: they take a fee.
+/// Returns a rehearsal that expects the differences of ledger versions 2 and later, which charge a fee.
 #[must_use]
 pub fn rehearsal(commands: u64) -> RehearsalRequest {
     let expected = [
@@ -154,10 +155,10 @@ pub fn rehearsal(commands: u64) -> RehearsalRequest {
 }
 
 impl Operator {
-    /// An operator who knows all nodes.
+    /// Creates an operator that knows all nodes.
     ///
     /// # Errors
-    /// The options are refused, which is a mistake of the simulator.
+    /// Fails if the client options are invalid, which is a bug in the simulator.
     pub fn new(environment: Environment, addresses: Vec<String>) -> Result<Operator, Error> {
         let options = Options::new(addresses.clone()).named("operator").deadline(PATIENCE);
         let admin = Admin::new(environment.clone(), options.clone())?;
@@ -169,16 +170,16 @@ impl Operator {
         })
     }
 
-    /// The operator's calls.
+    /// Returns the operator's admin client.
     #[must_use]
     pub fn admin(&self) -> &Admin {
         &self.admin
     }
 
-    /// Waits for so many voters, and installs the applications.
+    /// Waits until the cluster has `voters` voters, and installs the applications.
     ///
     /// # Errors
-    /// What did not work.
+    /// Fails if an installation fails.
     pub async fn install(&self, voters: usize) -> anyhow::Result<()> {
         loop {
             let members = self.admin.members().await.map(|list| list.members).unwrap_or_default();
@@ -194,10 +195,10 @@ impl Operator {
         Ok(())
     }
 
-    /// The same, and opens the accounts.
+    /// Installs the applications like [`Operator::install`], and opens the accounts.
     ///
     /// # Errors
-    /// What did not work.
+    /// Fails if an installation or a command fails.
     pub async fn set_up(&self, voters: usize) -> anyhow::Result<()> {
         self.install(voters).await?;
         let client = Client::connect(self.environment.clone(), self.options.clone())?;
@@ -212,10 +213,10 @@ impl Operator {
         Ok(())
     }
 
-    /// Has this cluster follow all that another one has, as far as it does not yet.
+    /// Starts a migration of each application from the other cluster to this one, unless it is already running.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Never fails. The result of each request is only logged.
     pub async fn follow(&self, other: &Operator) -> anyhow::Result<()> {
         for application in APPLICATIONS {
             let asked = MigrationRequest {
@@ -230,10 +231,10 @@ impl Operator {
         Ok(())
     }
 
-    /// Has this cluster serve the clients of another one.
+    /// Starts a takeover of the other cluster by this one.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn take_over(&self, other: &Operator, hold_ms: u64) -> anyhow::Result<()> {
         let asked = TakeoverRequest {
             from: other.addresses.clone(),
@@ -244,19 +245,19 @@ impl Operator {
         Ok(())
     }
 
-    /// Brings in a version; gives the change.
+    /// Plans an upgrade to `version`, and returns the change's id.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn upgrade(&self, application: &str, version: u32, options: &PlanOptions) -> anyhow::Result<u64> {
         package(application, version)?.plan(&self.admin, options).await
     }
 
-    /// Sends another module under the name of a version's, and plans a change to the version; gives what each was refused
-    /// with.
+    /// Uploads a modified module under the digest of a version's module, and plans a change to that version. Returns
+    /// the error codes of both requests.
     ///
     /// # Errors
-    /// There is no such version, or one of them was taken.
+    /// Fails if there is no such version, or if either request succeeds.
     pub async fn bring_in_another(&self, application: &str, version: u32) -> anyhow::Result<[&'static str; 2]> {
         let Package { manifest, code, .. } = package(application, version)?;
         let PackagedCode::Module(mut other) = code else {
@@ -287,11 +288,11 @@ impl Operator {
         }
     }
 
-    /// Sends a command at which the program fails, to an application that is linked in for that, and waits for what it is
-    /// told in the end: the code of a refusal.
+    /// Sends a command that crashes the server to the native `poison` application. Returns the error code that the
+    /// client eventually receives.
     ///
     /// # Errors
-    /// The application could not be installed; or the command was applied.
+    /// Fails if the application cannot be installed, or if the command is applied.
     pub async fn poison(&self) -> anyhow::Result<&'static str> {
         if self.admin.app("poison").await.is_err() {
             let manifest = Manifest::from_toml(POISON)?;
@@ -308,10 +309,10 @@ impl Operator {
         }
     }
 
-    /// Has every entry skipped that a node stands before because the program fails there; does nothing else for ever.
+    /// Polls all nodes forever, and skips every entry at which a node is parked because the entry crashes the server.
     ///
     /// # Errors
-    /// None: what is refused, or gets no answer, is asked again.
+    /// Fails only if a client cannot be created. Requests that are rejected or time out are retried.
     pub async fn skip_failing(&self) -> anyhow::Result<()> {
         let options = self.options.clone().deadline(ROUND);
         let admin = Admin::new(self.environment.clone(), options)?;
@@ -340,10 +341,10 @@ impl Operator {
         anyhow::bail!("change {change} ended without being {stage}")
     }
 
-    /// Takes a step of the last change of an application that is not over, if there is one.
+    /// Applies `step` to the application's latest unfinished change, if there is one.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn step(&self, application: &str, step: Step) -> anyhow::Result<()> {
         let mut changes = self.admin.changes().await?.changes;
         changes.retain(|change| change.application == application && !change.stage.is_final());
@@ -359,10 +360,10 @@ impl Operator {
         Ok(())
     }
 
-    /// Gives up the change of the members that is under way, if one is.
+    /// Aborts the membership change that is in progress, if there is one.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn give_up_members(&self) -> anyhow::Result<()> {
         let changes = self.admin.all_changes().await?.changes;
         let under_way = |change: &&AnyChange| change.kind == "members" && !change.stage.is_final();

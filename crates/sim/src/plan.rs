@@ -1,7 +1,7 @@
-//! What a seed draws: a cluster, and what happens to it.
+//! Generates a plan from a seed: a cluster, and the faults and operator actions that it undergoes.
 //!
-//! Each seed picks some kinds of trouble and leaves the others out, since too many at once hide each other ("swarm
-//! testing", Groce and others, 2012). All that is drawn becomes a script, which says everything by itself.
+//! Each seed enables only some kinds of fault, because too many at once mask each other ("Swarm testing", Groce et al.,
+//! 2012). The result is a self-contained script.
 
 mod episodes;
 mod recoveries;
@@ -15,7 +15,7 @@ use crate::script::{Act, Script, Statement, Who};
 use crate::world::{Dice, MILLISECOND, Nanos, SECOND};
 use trouble::Trouble;
 
-/// The script of a seed.
+/// Returns the script for a seed.
 #[must_use]
 pub fn plan(seed: u64) -> Script {
     takeovers::plan(seed)
@@ -53,7 +53,8 @@ fn of_one_cluster(seed: u64) -> Script {
     plan.into_script(seed, (nodes, 0), level)
 }
 
-/// Most runs are short: several short runs try more combinations of faults than one long run.
+/// Draws the length of a run. Most runs are short, because several short runs try more combinations of faults than one
+/// long run.
 fn length(dice: &mut Dice) -> Nanos {
     let seconds_max = if dice.per_mille(100) { 45 } else { 12 };
     dice.between(4, seconds_max) * SECOND
@@ -65,12 +66,13 @@ fn sizes(dice: &mut Dice) -> Sizes {
         snapshot_log_bytes: [4 << 10, 32 << 10, 256 << 10][dice.index(3)],
         log_keep_entries: [0, 20, 500][dice.index(3)],
         scan_seconds: [5, 20, 600][dice.index(3)],
-        // Mostly none, or else a run would purge next to nothing.
+        // Usually zero, because retention would prevent almost all purging.
         replay_keep_bytes: [0, 0, 512 << 10, 64 << 20][dice.index(4)],
     }
 }
 
-/// Nodes whose disk may lose what it had promised to keep: fewer than half, since nothing could mend more.
+/// Draws the nodes whose disks may lose durable data. They are fewer than half, because the cluster could not recover
+/// from more.
 fn victims(dice: &mut Dice, nodes: Number) -> Vec<Number> {
     let mut all: Vec<Number> = (1..=nodes).collect();
     while all.len() > usize::from(nodes - 1) / 2 {
@@ -127,7 +129,7 @@ impl Plan {
         let share = [100, 300, 300, 700][self.dice.index(4)];
         let picked = kinds.iter().copied().filter(|_| self.dice.per_mille(share));
         let picked: Vec<Trouble> = picked.collect();
-        // Between two troubles, on the average.
+        // The approximate mean time between two faults.
         let gap = [100, 300, 1000, 2000][self.dice.index(4)] * MILLISECOND;
         let mut at = 0;
         while at < self.length {
@@ -138,8 +140,8 @@ impl Plan {
         }
     }
 
-    /// Changes that look after themselves, and an entry that no node gets past. They are drawn apart from the rest, so that a
-    /// seed without them goes as it went before there were any.
+    /// Draws changes with safeguards, and an entry that crashes every node. They use a separate random stream, so that
+    /// they do not affect the rest of a seed's plan.
     fn draw_changes(&mut self, seed: u64) {
         let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "changes"));
         if self.dice.per_mille(400) {
@@ -153,7 +155,7 @@ impl Plan {
         self.dice = dice;
     }
 
-    /// Somebody who copies a table.
+    /// Optionally adds a client that follows a table's change feed.
     fn draw_follower(&mut self, seed: u64) {
         let mut dice = Dice::new(seed, "follower");
         if dice.per_mille(300) {
@@ -162,8 +164,8 @@ impl Plan {
         }
     }
 
-    /// A cluster of older binaries that are replaced one by one, while somebody tries to raise its level. Gives the level that the
-    /// first binaries know.
+    /// Optionally starts the cluster with older binaries, and replaces them one by one while the operator tries to
+    /// raise the level. Returns the level of the older binaries.
     fn draw_levels(&mut self, seed: u64) -> Option<u16> {
         let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "levels"));
         let older = u16::try_from(self.dice.between(1, u64::from(LEVEL_MAX.0) - 1)).ok();
@@ -182,7 +184,7 @@ impl Plan {
         older
     }
 
-    /// Members that lose all they had, lead, are about to be stopped, vote and do not vote.
+    /// Draws membership operations: wiped nodes, leadership transfers, drains, and changes of the voter set.
     fn draw_members(&mut self, seed: u64) {
         let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "members"));
         if self.dice.per_mille(350) {
@@ -211,8 +213,9 @@ impl Plan {
         self.push(end + 2 * MILLISECOND, Act::Start(who));
     }
 
-    /// Half of an even number is lost for good, those among them whose disks may have lost something. The others hold all that was
-    /// acknowledged, and cannot go on without force. The founder stays: whoever joins asks there.
+    /// Optionally loses half of an even-sized cluster permanently, including all nodes whose disks may have lost data.
+    /// The rest hold every acknowledged entry, but need a forced recovery. The founder survives, because new nodes join
+    /// through it.
     fn draw_recovery(&mut self, seed: u64) {
         let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "recovery"));
         if self.nodes.is_multiple_of(2) && self.dice.per_mille(700) && !self.victims.contains(&1) {
@@ -229,7 +232,7 @@ impl Plan {
         self.dice = dice;
     }
 
-    /// Voters that do not run yet, and plans for them that are given up.
+    /// Optionally plans a voter that is not running yet, and sometimes aborts that plan.
     fn draw_newcomers(&mut self, seed: u64) {
         let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "newcomers"));
         if self.dice.per_mille(150) {
@@ -243,8 +246,8 @@ impl Plan {
         self.dice = dice;
     }
 
-    /// A cluster that expects a voter that does not run, or that went on without half of its own, can lose no disk beside: what a majority
-    /// holds would be gone.
+    /// Removes disk faults after the cluster has started to expect a voter that is not running, or has been recovered
+    /// without half of its nodes. Any further loss could destroy committed data.
     fn spare_disks(&mut self) {
         let is_at_its_limit = |act: &Act| matches!(act, Act::Expect | Act::RecoverWithout(_));
         let from = self
@@ -260,7 +263,8 @@ impl Plan {
             .retain(|(at, act)| *at < from || !matches!(act, Act::Wipe(_) | Act::Flip(..)));
     }
 
-    /// Most of them hold what they promised to keep, whoever votes. The founder stays a member: whoever joins asks there.
+    /// Draws a new voter set in which a majority has reliable disks. The founder stays a member, because new nodes join
+    /// through it.
     fn vote(&mut self, at: Nanos) {
         let sound = (1..=self.nodes).filter(|number| !self.victims.contains(number));
         let mut voters: Vec<Number> = sound.collect();

@@ -1,4 +1,4 @@
-//! The consumer: follows the ledger's stream by the public API from its first event on, and commits how far it has come.
+//! A consumer that reads the ledger's stream from its first event through the public API, and commits its offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use parking_lot::Mutex;
 
 /// The stream that the ledger writes.
 pub const TRANSFERS: &str = "ledger.transfers";
-/// What the consumer is called.
+/// The consumer's name.
 const NAME: &str = "auditor";
-/// Events after which it commits.
+/// The number of events between two commits.
 const COMMIT_EVENTS: usize = 20;
-/// Before it tries again what failed.
+/// The delay before a retry.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// All that it has read.
+/// The consumer's progress.
 #[derive(Debug, Default)]
 pub struct Consumed {
-    /// The events, from offset 0 on: a gap is an error of the client library.
+    /// The events read, starting at offset 0. A gap would be a bug in the client library.
     pub events: Vec<EventRecord>,
-    /// Up to where it has committed, as it was told.
+    /// The last offset whose commit was acknowledged.
     pub committed: u64,
 }
 
-/// Reads until its process ends.
+/// Returns a task that reads the stream until its process ends.
 ///
 /// # Errors
-/// The options are refused, which is a mistake of the simulator.
+/// Fails if the client options are invalid, which is a bug in the simulator.
 pub fn read(
     environment: &Environment,
     addresses: Vec<String>,
@@ -62,7 +62,7 @@ async fn commit(admin: &Admin, offset: u64, consumed: &Mutex<Consumed>) {
         offset,
         ..CommitRequest::default()
     };
-    // One that failed is made up for by the next.
+    // A failed commit is not retried, because the next one supersedes it.
     if admin.commit_consumer(TRANSFERS, NAME, &commit).await.is_ok() {
         consumed.lock().committed = offset;
     }

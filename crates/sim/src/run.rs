@@ -1,4 +1,4 @@
-//! One run: a script on a fresh world, with all oracles looking.
+//! One run: executes a script in a new simulated world, checked by all oracles.
 
 mod acts;
 mod beside;
@@ -35,100 +35,100 @@ use crate::script::{Act, Event, Script, Statement};
 use crate::workloads::{Workload, Workloads};
 use crate::world::{Dice, Host, Life, Nanos, SECOND, SimNetwork, Step, Trace, World};
 
-/// The operator's machine; the clients' follow.
+/// The operator's machine. The clients' machines have the following numbers.
 const OPERATOR: Host = Host(100);
 /// The machine of the consumer.
 const READER: Host = Host(99);
-/// Where somebody sits who copies a table.
+/// The machine of the client that follows a table's change feed.
 const FOLLOWER: Host = Host(98);
-/// The machine of the clients of bursts.
+/// The machine of the burst clients.
 const BURST: Host = Host(250);
-/// For setting the cluster up.
+/// The time limit for setting up the cluster.
 const SET_UP_MAX: Nanos = 60 * SECOND;
-/// For a condition that a script waits for.
+/// The time limit for a condition that a script waits for.
 const UNTIL_MAX: Nanos = 120 * SECOND;
-/// A process that has ended by itself is started again after so long, as a service manager does.
+/// The delay before a process that exited on its own is restarted, as a service manager would do.
 const START_AGAIN: Nanos = 2 * SECOND;
-/// Steps of tasks without the clock moving a whole second, at most: more is an endless loop.
+/// The maximum number of task steps within one simulated second. More indicates an infinite loop.
 const STEPS_MAX: u64 = 3_000_000;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Report {
-    /// What did not hold, if anything.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
-    /// The script with what its shows printed.
+    /// The script, with the output of its `show` statements filled in.
     pub script: Script,
-    /// Hash and length of the trace.
+    /// The hash and line count of the trace.
     pub trace: (u64, u64),
-    /// The trace, if it was kept.
+    /// The text of the trace, if it was requested.
     pub trace_text: String,
-    /// Simulated time.
+    /// The total simulated time.
     pub simulated: Nanos,
-    /// Steps of tasks.
+    /// The number of task steps.
     pub steps: u64,
-    /// Commands that were acknowledged.
+    /// The number of acknowledged commands.
     pub acknowledged: u64,
-    /// Acts that did something, by verb.
+    /// The verbs of the acts that had an effect.
     pub acted: Vec<String>,
 }
 
-/// A run under way.
+/// The state of a run in progress.
 struct Run {
     world: World,
     network: SimNetwork,
     fleet: Fleet,
     operator: Operator,
-    /// The operator, as they see to the other cluster.
+    /// The operator's client for the second cluster.
     operator_beside: Operator,
-    /// Whose tasks are the operator's.
+    /// The process in which the operator's tasks run.
     outside: Life,
     shared: Arc<Shared>,
     clients: Vec<Life>,
     workloads: Workloads,
-    /// What the consumer has read.
+    /// The consumer's progress.
     consumed: Arc<Mutex<Consumed>>,
-    /// What somebody has copied of a table, if anybody does.
+    /// The feed follower's copy of the table, if the script starts a follower.
     copied: Option<Arc<Mutex<Copied>>>,
     /// The session ids that were issued since `open-sessions`.
     sessions: Arc<Mutex<IssuedSessions>>,
-    /// Where outsiders look for the cluster.
+    /// The addresses at which external clients look for the cluster.
     addresses: Vec<String>,
-    /// What was seen of each cluster, by its founder.
+    /// The observations of each cluster, by founder.
     watches: BTreeMap<Number, Watch>,
     staleness: Staleness,
     durability: Durability,
     damage: checks::Damage,
     triggers: triggers::Triggers,
-    /// The process of the clients of bursts, and their random numbers.
+    /// The process of the burst clients, and their random number generator.
     bursts: (Life, Dice),
     /// The last index in each node's copy of its disk.
     copies: BTreeMap<Number, machine::Index>,
     /// Acknowledged commands as of the last check.
     acknowledged: u64,
-    /// When the cluster was set up.
+    /// The time at which the cluster's setup finished.
     began: Nanos,
-    /// As of when elections were shown last.
+    /// The term at the last `show` of elections.
     term_shown: machine::Term,
-    /// Nodes whose disk was not sound at some time: they may stop by themselves.
+    /// Nodes that have had a disk fault, and are therefore allowed to exit.
     excused: BTreeSet<Number>,
-    /// Nodes that the cluster goes on without.
+    /// Nodes that were removed from the cluster.
     removed: BTreeSet<Number>,
-    /// Somebody has sent a command at which the program fails.
+    /// Whether a command that crashes the server has been sent.
     poisoned: bool,
-    /// Processes to be started again, and when.
+    /// Processes to restart, each with its restart time.
     to_start: Vec<(Nanos, Number)>,
-    /// The faults have ended, and every node is to run.
+    /// Whether the faults have ended, so that every node must be running.
     resting: bool,
     acted: Vec<String>,
-    /// Steps as of the last second that has begun.
+    /// The time and step count at the start of the current simulated second.
     second: (Nanos, u64),
 }
 
 /// Runs a script.
 ///
 /// # Errors
-/// The script asks for something that cannot be set up.
+/// Fails if the script's cluster cannot be configured.
 pub fn run(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     complaints::listen("off");
     drop(complaints::take());
@@ -143,7 +143,8 @@ pub fn run(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     Ok(run.end(script, violation))
 }
 
-/// Where the operator and the consumer look for the cluster: also at the machines that follow later, since those may replace all others.
+/// Returns the addresses at which the operator and the consumer look for the cluster. They include learners that the
+/// script adds later, because those may replace all the original nodes.
 fn known_addresses(script: &Script, fleet: &Fleet) -> Vec<String> {
     let follows =
         |statement: &&Statement| matches!(statement, Statement::Now(Act::Follow) | Statement::At(_, Act::Follow));
@@ -249,7 +250,7 @@ impl Run {
         self.fleet.serves_kafka = script.workloads.contains(&Workload::Kafka);
         for number in 1..=script.nodes + script.beside {
             self.fleet.start(number);
-            // The first of each cluster founds it; the others ask that one.
+            // The first node of each cluster founds it, and the others join through that node.
             self.advance(self.world.now() + SECOND / 10)?;
         }
         let operator = self.operator.clone();
@@ -290,18 +291,18 @@ impl Run {
         Ok(())
     }
 
-    /// Lets the world go on until a time.
+    /// Runs the simulation until time `end`.
     fn advance(&mut self, end: Nanos) -> Result<(), Finding> {
         while self.step(end)? {}
         Ok(())
     }
 
-    /// Lets the world go on until something holds, for a limited time; gives whether it does.
+    /// Runs the simulation until `met` is true, or for at most `limit`. Returns whether the condition was met.
     fn until(&mut self, limit: Nanos, mut met: impl FnMut(&Run) -> bool) -> Result<bool, Finding> {
         let end = self.world.now() + limit;
         let mut look = 0;
         loop {
-            // Looking costs more than a step: ten times a second is often enough.
+            // Evaluating the condition costs more than a step, so do it only ten times per simulated second.
             if self.world.now() >= look {
                 if met(self) {
                     return Ok(true);
@@ -314,7 +315,7 @@ impl Run {
         }
     }
 
-    /// Lets the operator do something, for a limited time.
+    /// Runs a future as the operator, and returns its output, or `None` if it takes longer than `limit`.
     fn ask<T, F>(&mut self, limit: Nanos, question: F) -> Result<Option<T>, Finding>
     where
         T: Send + 'static,
@@ -331,7 +332,7 @@ impl Run {
         Ok(answer.lock().take())
     }
 
-    /// One step; false when there is none before `end`.
+    /// Runs one step. Returns `false` if there is no step before `end`.
     fn step(&mut self, end: Nanos) -> Result<bool, Finding> {
         let due = self.to_start.iter().map(|(at, _)| *at).min().unwrap_or(Nanos::MAX);
         let stepped = self.world.step(end.min(due).min(self.triggers.due()));
@@ -363,7 +364,7 @@ impl Run {
         }
     }
 
-    /// Looks at the node that has just done something.
+    /// Checks the process whose task has just run.
     fn after(&mut self, life: crate::world::LifeId, name: &'static str) -> Result<(), Finding> {
         self.check_messages()?;
         self.check_complaints(life)?;
@@ -371,7 +372,7 @@ impl Run {
             self.triggers.fire(Event::Exit, || Some(number));
             return self.ended(number);
         }
-        // Other tasks change nothing that these check.
+        // Other tasks do not change the state that these oracles check.
         match name {
             "applier" | "raft" | "process" => self.check_node(life, name == "raft")?,
             "sessions" => self.sessions.lock().check()?,
@@ -382,14 +383,14 @@ impl Run {
         self.check_progress()
     }
 
-    /// Whether a node had to say or do that because of a command at which the program fails.
+    /// Returns whether a node's error or exit was caused by the poison command.
     fn is_of_poison(&self, reason: &str) -> bool {
         self.poisoned && reason.contains("this program failed at entry")
     }
 
     fn check_progress(&mut self) -> Result<(), Finding> {
         let (now, steps) = (self.world.now(), self.world.steps());
-        // What waited without giving way was ahead of the clock for its step.
+        // The subtraction saturates, because a task that blocks without yielding is ahead of the clock during its step.
         if now.saturating_sub(self.second.0) >= SECOND {
             self.second = (now, steps);
         }
@@ -399,7 +400,7 @@ impl Run {
         Ok(())
     }
 
-    /// A process has ended by itself, or its machine has lost its power.
+    /// Handles a process that has exited, or whose machine has lost power.
     fn ended(&mut self, number: Number) -> Result<(), Finding> {
         let Some(machine) = self.fleet.machine(number) else {
             return Ok(());
@@ -409,7 +410,7 @@ impl Run {
             return Ok(());
         }
         let reason = machine.stopped_by_itself();
-        // A node that asks to join while nobody can let it in says so and ends, to be started again.
+        // A node that cannot join, because no member can admit it, exits and is restarted.
         let asked_in_vain = |reason: &String| reason.starts_with("could not join the cluster");
         let expected = |reason: &String| asked_in_vain(reason) || self.is_of_poison(reason);
         if let Some(reason) = reason.as_ref().filter(|reason| !expected(reason))
@@ -417,7 +418,7 @@ impl Run {
         {
             return Err(("nodes go on", format!("node {number} stopped by itself: {reason}")));
         }
-        // At the end one that was still stopping as it was asked to is needed too.
+        // After the faults have ended, a node that was still stopping on request must be restarted too.
         if reason.is_some() || machine.dark || self.resting {
             self.to_start.push((self.world.now() + START_AGAIN, number));
         }

@@ -1,4 +1,5 @@
-//! Scripts: what happens to a cluster, a verb a line. A seed's plan is one, and so is each scenario.
+//! Simulation scripts, which list the faults and operator actions of a run, one statement per line. Both the plan
+//! generated from a seed and the stored scenarios are scripts.
 //!
 //! ```text
 //! # A comment.
@@ -13,7 +14,8 @@
 //!   1: ledger 1
 //! ```
 //!
-//! Above the line stands what the cluster is, below it what happens. What a `show` printed is recorded under it, indented.
+//! The header above `---` configures the cluster, and the statements follow it. The expected output of a `show`
+//! statement is recorded below that statement, indented.
 
 mod act;
 mod event;
@@ -28,103 +30,104 @@ use crate::fleet::{Number, Sizes};
 use crate::workloads::Workload;
 use crate::world::Nanos;
 
-/// A whole script.
+/// A parsed script: the cluster's configuration and the statements to run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Script {
-    /// Comments at its head, without their signs.
+    /// The comments in the header, without the leading `#`.
     pub comments: Vec<String>,
-    /// Decides all that the script leaves to chance.
+    /// The seed for all random choices in the run.
     pub seed: u64,
-    /// How many nodes the cluster begins with.
+    /// The initial number of nodes.
     pub nodes: Number,
-    /// How many nodes another cluster has, which may take over; their numbers come behind those.
+    /// The number of nodes in the second cluster, which may take over. They are numbered after the nodes of the first
+    /// cluster.
     pub beside: Number,
-    /// The highest level that the first binaries know, if not all that this one does.
+    /// The highest level that the initial binaries support. `None` means every level of this build.
     pub level: Option<u16>,
-    /// How many clients send.
+    /// The number of clients that send requests.
     pub clients: u64,
-    /// Milliseconds that a client rests between two requests, at most.
+    /// The longest pause between two requests of a client, in milliseconds.
     pub rest_ms: u64,
     /// The workloads that run in addition to the clients.
     pub workloads: Vec<Workload>,
-    /// Sizes of the nodes.
+    /// The storage settings of the nodes.
     pub sizes: Sizes,
-    /// What happens, in order.
+    /// The statements, in execution order.
     pub statements: Vec<Statement>,
 }
 
-/// One line of what happens.
+/// One statement in the body of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Statement {
-    /// Something happens, so long after the cluster was set up.
+    /// Performs an action at the given time after the cluster was set up.
     At(Nanos, Act),
-    /// Something happens now.
+    /// Performs an action immediately.
     Now(Act),
-    /// So long nothing is done.
+    /// Lets the given time pass.
     Wait(Nanos),
-    /// Waits for something, for a limited time.
+    /// Waits for a condition, with a timeout.
     Until(Condition),
     /// Waits for the next such event. The script continues after the time limit if there is none.
     Await(Event, Nanos),
-    /// Prints something, and compares it with what is recorded.
+    /// Prints a report, and compares it with the recorded lines.
     Show(Topic, Vec<String>),
     /// A comment.
     Comment(String),
 }
 
-/// What can be waited for.
+/// A condition that an `until` statement waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
-    /// Somebody leads.
+    /// The cluster has a leader.
     Leader,
-    /// That node serves.
+    /// The node is serving.
     Serving(Who),
-    /// That node is parked.
+    /// The node is parked.
     Parked(Who),
-    /// That node is not parked, and applies what there is.
+    /// The node is not parked, and applies the available entries.
     Applying(Who),
-    /// That node's process has ended by itself.
+    /// The node's process has exited on its own.
     Stopped(Who),
-    /// The last change of an application has come to that stage.
+    /// The application's latest change has reached the given stage.
     Change(String, client::wire::Stage),
-    /// All nodes that run hold what the others of their cluster do.
+    /// Every running node has the same state as the other nodes of its cluster.
     Agreement,
-    /// Another cluster serves the clients of the first one; or it does itself.
+    /// The second cluster (`true`) or the first cluster (`false`) serves the clients.
     ServedBeside(bool),
-    /// All that comes from another cluster comes as it changes there.
+    /// All migrations from the other cluster have reached the phase in which they follow its writes.
     Following,
-    /// So many commands more were acknowledged.
+    /// This many additional commands have been acknowledged.
     Acknowledged(u64),
     /// Every workload has completed this many operations since the run began.
     Workloads(u64),
 }
 
-/// What can be shown.
+/// A report that a `show` statement prints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Topic {
-    /// Which version of each application is in force at each node.
+    /// The active version of each application on each node.
     Versions,
-    /// Which nodes are parked, and why.
+    /// The parked nodes, with their reasons.
     Parked,
-    /// Which processes have ended by themselves, and why.
+    /// The processes that have exited on their own, with their reasons.
     Stopped,
-    /// The last change of an application: its stage, and what it waits for.
+    /// The stage and blockers of the application's latest change.
     Change(String),
-    /// Whether each stream holds all its events, at each node.
+    /// Whether each stream is complete on each node.
     Streams,
-    /// Whether a node that is alive leads.
+    /// Whether a running node is the leader.
     Leader,
-    /// What came last of the clusters taking over from each other, at the one that did.
+    /// The outcome of the latest takeover, as seen by the cluster that attempted it.
     Takeovers,
     /// Whether there was an election since this was last shown, or since the cluster was set up.
     Elections,
-    /// The cluster's level, as each node has it.
+    /// The cluster's level as seen by each node.
     Levels,
-    /// The kinds of errors that clients were told.
+    /// The kinds of errors that clients received.
     Errors,
-    /// What `seachange status --check` finds wrong.
+    /// The problems that `seachange status --check` reports.
     Status,
-    /// What the oracles say of it all; brings the cluster to rest first.
+    /// The verdict of the oracles. The cluster is quiesced first.
     Verdict,
 }
 

@@ -1,14 +1,14 @@
-//! Makes a script that fails shorter: fewer acts, fewer clients, as long as the same oracle still says no.
+//! Minimizes a failing script by removing statements and clients for as long as the same oracle still fails.
 
 use crate::explore::run_apart;
 use crate::script::Script;
 
-/// The shortest script found that fails as this one does; none: it does not fail.
+/// Returns the shortest script found that fails the same oracle as `script`, or `None` if `script` passes.
 pub fn shrink(script: &Script, tell: impl Fn(&Script)) -> Option<Script> {
     let oracle = failure(script)?;
     let fails = |candidate: &Script| failure(candidate).as_deref() == Some(oracle.as_str());
     let mut best = script.clone();
-    // Halves first, then quarters, down to single acts.
+    // Try to remove ever smaller chunks: halves, then quarters, down to single statements.
     let mut piece = best.statements.len();
     while piece > 0 {
         let mut from = 0;
@@ -39,7 +39,7 @@ pub fn shrink(script: &Script, tell: impl Fn(&Script)) -> Option<Script> {
     Some(best)
 }
 
-/// The oracle that says no.
+/// Runs the script and returns the name of the oracle that fails, if any.
 fn failure(script: &Script) -> Option<String> {
     match run_apart(script, false) {
         Ok(report) => report.violation.map(|violation| violation.oracle.to_owned()),

@@ -1,4 +1,4 @@
-//! Every scenario in `scenarios/`, against what is recorded in it.
+//! Runs every scenario in `scenarios/` and compares its output with the recorded output.
 
 use std::path::Path;
 

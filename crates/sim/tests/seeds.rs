@@ -1,4 +1,4 @@
-//! A fixed set of seeds, and the promise that a seed gives the same run.
+//! Runs a fixed set of seeds, and checks that runs are deterministic.
 
 use sim::explore::{run_all, run_apart};
 use sim::plan::plan;

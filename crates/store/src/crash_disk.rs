@@ -1,4 +1,4 @@
-//! A disk for tests that forgets what was not synced, as a loss of power does: sector by sector, in any order.
+//! An in-memory disk for tests that simulates a power loss. Each unsynced sector is independently retained or lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,12 +9,12 @@ use std::time::Duration;
 use environment::{Disk, Entry, Environment, File, FileLock};
 use parking_lot::{Condvar, Mutex};
 
-/// A test that waits longer has failed.
+/// The time after which a waiting test fails.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// What reaches the disk as a whole.
+/// The unit of atomic writes.
 const SECTOR_BYTES: usize = 512;
 
-/// The disk. Clones share it.
+/// A simulated disk. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct CrashDisk {
     inner: Arc<Inner>,
@@ -31,16 +31,16 @@ struct State {
     directories: BTreeSet<PathBuf>,
     /// Directories whose parent was not synced since they were created.
     unsynced_directories: BTreeSet<PathBuf>,
-    /// Names as they are, and as they would be after a crash.
+    /// The current directory entries. `durable_names` has the entries as of each directory's last sync.
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
     files: Vec<Content>,
     syncs: BTreeMap<PathBuf, usize>,
-    /// Syncs wait as long as this holds.
+    /// Whether syncs are blocked.
     held: bool,
-    /// Syncs that wait.
+    /// The files whose syncs are currently blocked.
     waiting: Vec<PathBuf>,
-    /// All writes and syncs fail.
+    /// Whether all writes and syncs fail.
     broken: bool,
 }
 
@@ -83,7 +83,7 @@ impl Content {
         }
     }
 
-    /// What is left of it after a crash.
+    /// Returns the contents after a crash: the durable bytes plus a random subset of the pending changes.
     fn crash(&self, dice: &mut Dice) -> Vec<u8> {
         let mut bytes = self.durable.clone();
         for change in &self.pending {
@@ -107,11 +107,11 @@ impl Content {
     }
 }
 
-/// Chance with a seed.
+/// A seeded pseudorandom number generator.
 pub struct Dice(pub u64);
 
 impl Dice {
-    /// A number below `bound`.
+    /// Returns a number in `0..bound`.
     pub fn below(&mut self, bound: u64) -> u64 {
         // splitmix64
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -121,21 +121,21 @@ impl Dice {
         (mixed ^ (mixed >> 31)) % bound
     }
 
-    /// Heads or tails.
+    /// Returns a random boolean.
     pub fn flip(&mut self) -> bool {
         self.below(2) == 0
     }
 }
 
 impl CrashDisk {
-    /// The real environment on this disk.
+    /// Returns the production environment with this disk substituted.
     pub fn environment(&self) -> Environment {
         let mut environment = environment::real::environment();
         environment.disk = Arc::new(self.clone());
         environment
     }
 
-    /// The disk as it is found after a crash now. This one goes on as if nothing had happened.
+    /// Returns a copy of the disk as it could be after a power loss at this moment. This disk is unaffected.
     pub fn crash(&self, dice: &mut Dice) -> CrashDisk {
         let state = self.inner.state.lock();
         let mut after = State {
@@ -157,7 +157,8 @@ impl CrashDisk {
         CrashDisk::of(after)
     }
 
-    /// The disk as a process that was killed leaves it: nothing is lost, and what was not synced still is not.
+    /// Returns a copy of the disk as a killed process would leave it. No data is lost, and unsynced data is still
+    /// unsynced.
     pub fn kill(&self) -> CrashDisk {
         let state = self.inner.state.lock();
         CrashDisk::of(State {
@@ -195,47 +196,47 @@ impl CrashDisk {
         entries.into_iter().collect()
     }
 
-    /// The whole of a file.
+    /// Returns the contents of a file.
     pub fn get(&self, path: &Path) -> Vec<u8> {
         let state = self.inner.state.lock();
         state.files[state.names[path]].bytes.clone()
     }
 
-    /// Gives a file other bytes.
+    /// Durably replaces the contents of a file.
     pub fn set(&self, path: &Path, bytes: Vec<u8>) {
         self.inner.state.lock().insert_durable(path.to_owned(), bytes);
     }
 
-    /// All files.
+    /// Returns the paths of all files.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.inner.state.lock().names.keys().cloned().collect()
     }
 
-    /// How often a file was synced.
+    /// Returns the number of times that a file has been synced.
     pub fn syncs(&self, path: &Path) -> usize {
         self.inner.state.lock().syncs.get(path).copied().unwrap_or(0)
     }
 
-    /// From now on syncs wait.
+    /// Blocks all file syncs until [`CrashDisk::release`] is called.
     pub fn hold(&self) {
         self.inner.state.lock().held = true;
     }
 
-    /// Waits until a sync of that file waits.
+    /// Waits until a sync of `path` is blocked.
     pub fn wait_held(&self, path: &Path) {
         self.wait("a sync to be held", |state| {
             state.waiting.iter().any(|waiting| waiting == path)
         });
     }
 
-    /// Waits until that file was synced, and its name would survive a crash.
+    /// Waits until `path` has been synced and its name would survive a crash.
     pub fn wait_durable(&self, path: &Path) {
         self.wait("a durable file", |state| {
             state.syncs.contains_key(path) && state.durable_names.contains_key(path)
         });
     }
 
-    /// Waits until that file holds something.
+    /// Waits until `path` contains a nonzero byte.
     pub fn wait_written(&self, path: &Path) {
         self.wait("a written file", |state| {
             let file = state.names.get(path).map(|file| &state.files[*file]);
@@ -251,13 +252,13 @@ impl CrashDisk {
         }
     }
 
-    /// Syncs go on.
+    /// Unblocks syncs.
     pub fn release(&self) {
         self.inner.state.lock().held = false;
         self.inner.changed.notify_all();
     }
 
-    /// From now on writes and syncs fail, or no longer do.
+    /// Sets whether writes and syncs fail.
     pub fn set_broken(&self, broken: bool) {
         self.inner.state.lock().broken = broken;
     }
@@ -392,7 +393,7 @@ impl Disk for CrashDisk {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut state = self.inner.state.lock();
         state.names.retain(|name, _| !name.starts_with(path));
-        // Simpler than life: no file without a directory comes back.
+        // This is a simplification: files of a removed directory never reappear after a crash.
         state.durable_names.retain(|name, _| !name.starts_with(path));
         state.directories.retain(|name| !name.starts_with(path));
         state.unsynced_directories.retain(|name| !name.starts_with(path));

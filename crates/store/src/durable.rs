@@ -15,7 +15,7 @@ pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 /// Creates `directory` and any missing ancestors, and syncs all directories that lead to it.
 ///
 /// # Errors
-/// The disk failed.
+/// Returns any I/O error.
 pub fn create_dir_all(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
     disk.create_dir_all(directory)?;
     sync_ancestors(disk, directory)
@@ -26,7 +26,7 @@ pub fn create_dir_all(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
 /// Skips ancestors that this process cannot sync, such as another user's directory or a read-only root file system.
 ///
 /// # Errors
-/// The disk failed.
+/// Returns any other I/O error.
 pub fn sync_ancestors(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     for path in path.ancestors() {
         match sync_parent(disk, path) {
@@ -47,7 +47,7 @@ fn is_unsyncable(kind: ErrorKind) -> bool {
 /// Syncs the directory that contains `path`. For a bare name, that is the working directory.
 ///
 /// # Errors
-/// The disk failed.
+/// Returns any I/O error.
 pub fn sync_parent(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) if parent.as_os_str().is_empty() => disk.sync_dir(Path::new(".")),
@@ -59,7 +59,7 @@ pub fn sync_parent(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 /// Syncs `directory` and every directory below it. Does not sync the contents of files.
 ///
 /// # Errors
-/// The disk failed.
+/// Returns any I/O error.
 pub fn sync_tree(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
     for entry in disk.list(directory)? {
         if entry.is_dir {

@@ -5,21 +5,22 @@ use crate::limits::STREAM_BATCH_BYTES;
 use crate::state::State;
 use crate::streams::{self, Streams};
 
-/// What one entry does to tables and streams. Rows are written at once; events wait until it is known that the entry was
-/// applied, and at what time.
+/// The transaction of one entry on tables and streams. Rows are written immediately. Events are buffered until the
+/// entry has been applied and its time is known.
 pub struct EntryTxn<'a> {
     state: &'a mut State,
     gathered: Vec<Gathered>,
-    /// Producers' batches, each with its stream and first offset.
+    /// The batches of Kafka producers, each with its stream and base offset.
     batches: Vec<(String, Offset, Bytes)>,
     batch_bytes_max: usize,
 }
 
-/// Events of one stream that wait.
+/// The buffered events of one stream.
 struct Gathered {
     stream: String,
     events: Vec<Waiting>,
-    /// Keys and values, one after the other: events are many, and an allocation for each costs more than their bytes.
+    /// The concatenated keys and values. Events are numerous and small, so an allocation for each would cost more than
+    /// copying its bytes.
     bytes: Vec<u8>,
 }
 
@@ -27,7 +28,7 @@ struct Gathered {
 struct Waiting {
     offset: Offset,
     time: TimeMs,
-    /// Where its key begins in [`Gathered::bytes`]; its value follows.
+    /// The offset of the event's key in [`Gathered::bytes`]. The value follows the key.
     at: usize,
     key_bytes: Option<usize>,
     value_bytes: usize,
@@ -35,7 +36,7 @@ struct Waiting {
 }
 
 impl<'a> EntryTxn<'a> {
-    /// The next entry over these tables.
+    /// Starts the transaction of the next entry.
     #[must_use]
     pub fn new(state: &'a mut State) -> EntryTxn<'a> {
         EntryTxn {
@@ -46,15 +47,17 @@ impl<'a> EntryTxn<'a> {
         }
     }
 
-    /// Has a stream's events go on in a further batch after [`STREAM_BATCH_BYTES`], where level 1 writes one batch however large.
+    /// Splits a stream's events into batches of about [`STREAM_BATCH_BYTES`]. Level 1 writes a single batch, regardless
+    /// of its size.
     pub fn split_batches(&mut self) {
         self.batch_bytes_max = STREAM_BATCH_BYTES;
     }
 
-    /// Hands the events of an entry that was applied at `time` to their streams, which still have to be flushed.
+    /// Appends the events of an entry that was applied at `time` to their streams. The caller must still flush the
+    /// streams.
     ///
     /// # Errors
-    /// Those of [`Streams::append`].
+    /// See [`Streams::append`].
     pub fn append_events(self, time: TimeMs, streams: &mut Streams) -> Result<(), streams::Error> {
         for gathered in self.gathered {
             let mut rest = &gathered.events[..];
@@ -72,7 +75,7 @@ impl<'a> EntryTxn<'a> {
 }
 
 impl EntryTxn<'_> {
-    /// The events, each with its stream, in their order in each of those; they go nowhere else.
+    /// Returns the events with their stream names instead of appending them. The order within each stream is preserved.
     pub fn into_events(self) -> impl Iterator<Item = (String, Event)> {
         self.gathered.into_iter().flat_map(|gathered| {
             let events: Vec<Event> = gathered.views(&gathered.events).map(|view| view.to_event()).collect();

@@ -1,5 +1,5 @@
-//! What lies on disk, given bytes that nobody of good will left there: each decoder answers without a panic and without
-//! allocating more than the bytes account for, and what it accepts it writes again with the same meaning.
+//! Fuzz tests for the on-disk formats. Decoding malformed input must not panic, and must not allocate more than the
+//! input size justifies. Any value that decodes must survive a round trip.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::allocations::peak_bytes;
 use crate::mutations::{cases, hostile};
 use crate::streams::batch;
 
-/// What a decoder may hold for each byte that is there, and for none: errors are texts with a path.
+/// Returns the memory limit for decoding `bytes` bytes. The constant part allows for an error message with a path.
 fn may_hold(bytes: usize) -> usize {
     (8 << 10) + 64 * bytes
 }
@@ -37,7 +37,7 @@ fn batch_of(count: u64) -> Vec<u8> {
     out
 }
 
-/// With the checksum that they would have, had they been written so: else few come past it.
+/// Recomputes the checksum of a mutated batch. Otherwise, few inputs would get past the checksum.
 fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
     if bytes.len() > 21 {
         let checksum = crc32c::crc32c(&bytes[21..]);
@@ -63,7 +63,7 @@ proptest! {
         if let Ok((header, events)) = decoded {
             prop_assert_eq!(events.len() as u64, u64::from(header.count));
             prop_assert_eq!(header.next.0, events[events.len() - 1].offset.0 + 1);
-            // Times may differ within a batch that another wrote: ours has one.
+            // The encoder writes one timestamp per batch, so only such batches can round-trip.
             if events.iter().all(|event| event.time == header.time) {
                 let mut again = Vec::new();
                 batch::encode(header.time, events.iter().map(Event::view), &mut again);

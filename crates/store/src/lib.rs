@@ -1,10 +1,11 @@
-//! Bytes on disk: the log, the state, the streams, snapshots, and the numbers of their formats.
+//! On-disk storage: the log, the state, the streams, snapshots, and their format numbers.
 //!
-//! Everything here is opaque: this crate knows records, rows and events, but neither what an entry means nor who asked
-//! for it. It reaches files through [`environment::Disk`] only (the fjall backend of the state opens its own), never
-//! lets a clock decide anything (the log times its syncs), and never panics on what it finds on disk: damage is an error that names the file and the offset.
+//! This crate stores records, rows and events as opaque data. It does not know what an entry means or who submitted it.
+//! It accesses files only through [`environment::Disk`], except for the fjall backend of the state, which opens its
+//! own. It makes no decisions based on a clock, although the log measures its syncs. It never panics on corrupt data,
+//! and instead returns an error that names the file and the offset.
 //!
-//! Rows are written behind: seen at once, durable with the checkpoint that holds them.
+//! Rows use write-behind caching. A write is visible immediately, and becomes durable with the next checkpoint.
 //! ```
 //! use std::sync::Arc;
 //!
@@ -17,11 +18,11 @@
 //! state.put(TableId(16), b"ada", row.clone());
 //! assert_eq!(state.get(TableId(16), b"ada"), Ok(Some(row.clone())));
 //!
-//! // What no checkpoint holds is gone with the process, and comes back by replaying the log.
+//! // Writes since the last checkpoint are lost in a crash, and are restored by replaying the log.
 //! let after_crash = State::open(backend.clone(), StateOptions::default());
 //! assert_eq!(after_crash.get(TableId(16), b"ada"), Ok(None));
 //!
-//! let written = state.freeze().expect("none is under way").write()?;
+//! let written = state.freeze().expect("no checkpoint is in progress").write()?;
 //! drop(state.finish(written));
 //! let after_checkpoint = State::open(backend, StateOptions::default());
 //! assert_eq!(after_checkpoint.get(TableId(16), b"ada"), Ok(Some(row)));

@@ -1,89 +1,91 @@
-//! Every limit and size of this crate in one place.
+//! The limits and default sizes of this crate.
 
 use std::time::Duration;
 
-/// Bytes of one segment of the log, unless options say otherwise.
+/// The default size of a log segment.
 pub const LOG_SEGMENT_BYTES: u32 = 16 << 20;
-/// Smallest segment of the log that options may ask for.
+/// The smallest configurable log segment size.
 pub const LOG_SEGMENT_BYTES_MIN: u32 = 4 << 10;
-/// Largest segment of the log that options may ask for: positions within one have 32 bits.
+/// The largest configurable log segment size. Offsets within a segment are 32 bits wide.
 pub const LOG_SEGMENT_BYTES_MAX: u32 = 1 << 30;
-/// Bytes of recent records that the log keeps in memory, unless options say otherwise.
+/// The default size of the log's in-memory cache of recent records.
 pub const LOG_CACHE_BYTES: usize = 64 << 20;
-/// Bytes after which a round of the log's writer takes no more appends along.
+/// The size at which the log writer stops adding appends to the current round.
 pub const LOG_ROUND_BYTES: usize = 16 << 20;
-/// Bytes of the payload of one record.
+/// The maximum size of a record's payload.
 pub const LOG_RECORD_BYTES_MAX: usize = 256 << 20;
-/// Bytes of all payloads of one append.
+/// The maximum total size of the payloads of one append.
 pub const LOG_APPEND_BYTES_MAX: usize = 512 << 20;
-/// Bytes that are zeroed between two syncs when a segment is prepared, so that commits do not wait behind them.
+/// The number of bytes that are zeroed between two syncs when a segment is preallocated. Small steps avoid delaying
+/// commits.
 pub const LOG_PREPARE_STEP_BYTES: usize = 1 << 20;
-/// Bytes of one read from a segment of the log.
+/// The size of one read from a log segment.
 pub const LOG_READ_BYTES: usize = 4 << 20;
-/// A sync of the log that takes this long is worth a warning.
+/// The duration of a log sync that triggers a warning.
 pub const LOG_SYNC_SLOW: Duration = Duration::from_millis(500);
-/// How long after such a warning the next one is due.
+/// The minimum interval between two warnings about slow syncs.
 pub const SLOW_AGAIN: Duration = Duration::from_secs(10);
 
-/// Bytes of rows that the state keeps in memory beside what is not yet written, unless options say otherwise.
+/// The default size of the state's row cache, excluding rows that have not yet been written.
 pub const STATE_CACHE_BYTES: usize = 256 << 20;
-/// Bytes of rows of a checkpoint past which its memory is given back, and not kept for the rows of a later one.
+/// The checkpoint size above which its memory is freed instead of being reused for a later checkpoint.
 pub const STATE_SPARE_BYTES_MAX: usize = 64 << 20;
-/// Removed rows next to one another that scans remember, and go round from then on. Going round costs about as much as
-/// passing so many.
+/// The minimum length of a run of deleted rows that is cached as a gap, which later scans seek past. A seek costs about
+/// as much as stepping over this many rows.
 pub const STATE_GAP_ROWS_MIN: u64 = 16;
-/// Such places that are remembered in each table. Past it, the half is forgotten that has the fewest removed rows.
+/// The maximum number of cached gaps per table. Beyond that, the half with the fewest deleted rows is evicted.
 pub const STATE_GAPS_MAX: usize = 1024;
-/// Rows of a scan after which it remembers no more of them: a long one takes its time anyway.
+/// The number of rows after which a scan stops recording gaps. A long scan is slow in any case.
 pub const STATE_SCAN_NOTED_ROWS: usize = 64;
-/// A step from one row to the next in fjall that takes this long has passed many removed rows.
+/// The duration of one fjall iterator step that indicates that it has passed many deleted rows.
 pub const FJALL_STEP_SLOW: Duration = Duration::from_micros(30);
-/// Steps of a scan that are watched for it.
+/// The number of steps at the start of a scan that are timed.
 pub const FJALL_STEPS_WATCHED: usize = 32;
-/// What a removed row takes that fjall passes, about.
+/// The approximate time that fjall takes to step over one deleted row.
 pub const FJALL_STEP_REMOVED: Duration = Duration::from_nanos(100);
-/// Bytes that fjall keeps of its own blocks, unless options say otherwise.
+/// The default size of fjall's block cache.
 pub const FJALL_CACHE_BYTES: u64 = 64 << 20;
-/// Bytes that a row takes in memory beside its key and document, roughly.
+/// The approximate memory overhead of a row, in addition to its key and document.
 pub const STATE_ROW_OVERHEAD_BYTES: usize = 96;
 
-/// Bytes after which a stream goes on in its next segment, unless options say otherwise.
+/// The default size at which a stream starts a new segment.
 pub const STREAM_SEGMENT_BYTES: u64 = 64 << 20;
-/// Bytes between two entries of a segment's index in memory.
+/// The distance in bytes between two entries of a segment's in-memory index.
 pub const STREAM_INDEX_BYTES: u64 = 4 << 10;
-/// Bytes of one read from a segment of a stream.
+/// The size of one read from a stream segment.
 pub const STREAM_READ_BYTES: usize = 1 << 20;
-/// Bytes of keys and values after which the events of one entry go on in a further batch. Replicas must agree on it.
+/// The total size of keys and values at which an entry's events continue in a new batch. Replicas must agree on it.
 pub const STREAM_BATCH_BYTES: usize = 1 << 20;
-/// Bytes that one batch of a stream may say it has; more is damage.
+/// The maximum declared size of a stream batch. A larger size indicates corruption.
 pub const STREAM_BATCH_BYTES_MAX: usize = 1 << 30;
 
-/// Bytes of rows after which a snapshot goes on in its next block. A row that is larger gets a block of its own.
+/// The size at which a snapshot starts a new block. A larger row is stored in its own block.
 pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
-/// Bytes that one block of a snapshot may say it has; more is damage.
+/// The maximum declared size of a snapshot block. A larger size indicates corruption.
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 64 << 20;
-/// Bytes that are written to a snapshot between two syncs, so that commits do not wait behind one large one.
+/// The number of bytes that are written to a snapshot between two syncs. One large sync would delay commits.
 pub const SNAPSHOT_SYNC_BYTES: u64 = 8 << 20;
 
-/// Bytes of the notes file.
+/// The maximum size of the `notes` file.
 pub const NOTES_BYTES_MAX: usize = 64 << 10;
-/// Bytes of the file that makes a directory a copy for replay.
+/// The maximum size of the marker file of a copy for replay.
 pub const COPIED_BYTES_MAX: usize = 64 << 10;
-/// Bytes of the identity file.
+/// The maximum size of the identity file.
 pub const IDENTITY_BYTES_MAX: usize = 4 << 10;
-/// Files that fjall keeps open, unless options say otherwise.
+/// The default number of files that fjall keeps open.
 pub const FJALL_FILES_OPEN: usize = 256;
-/// Bytes from which on a row lies apart from its key, where compaction does not copy it each time.
+/// The threshold for key-value separation. Rows of at least this size are stored in blob files, so that compaction does
+/// not copy them repeatedly.
 pub const FJALL_APART_BYTES: u32 = 1 << 10;
-/// The part of a file of such rows that must be written over before what is left of it is copied elsewhere. More takes up
-/// more of the disk, less writes more: at a quarter there were a tenth to a quarter fewer writes of 4 KiB a second than at
-/// a half.
+/// The stale fraction of a blob file at which its live rows are rewritten. A higher value uses more disk space, and a
+/// lower one writes more. With 4 KiB rows, write throughput was 10% to 25% lower at 0.25 than at 0.5.
 pub const FJALL_APART_STALE: f32 = 0.5;
-/// Bytes of rows that fjall holds in memory before it writes them to a file of their own. Less than a checkpoint, so that
-/// between checkpoints a key that is nowhere is told so by filters, not by a search through a large list in memory.
+/// The size of fjall's memtable. It is smaller than a checkpoint, so that between checkpoints, lookups of missing keys
+/// are answered by the files' filters instead of by searching a large memtable.
 pub const FJALL_MEMTABLE_BYTES: u64 = 8 << 20;
-/// Files of newest rows, not compacted yet, past which a checkpoint makes no further one by itself: each is looked through
-/// for every row that is read.
+/// The number of uncompacted level-0 files at which checkpoints are no longer written directly as new files. Every read
+/// must check each of these files.
 pub const FJALL_FILES_MAX: usize = 12;
-/// Streams that hold their last file open. Further ones open it for each write, so that partitions cannot use up the files of the process.
+/// The maximum number of streams that keep their last segment open. Other streams open it for each write, so that
+/// partitions cannot exhaust the process's file descriptors.
 pub const STREAMS_OPEN_MAX: usize = 256;

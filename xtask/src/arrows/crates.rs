@@ -1,4 +1,4 @@
-//! The allow-list of crates, read against every `Cargo.toml`. Dependencies for tests only are free.
+//! Checks every `Cargo.toml` against the allow-list of dependencies. Dev-dependencies are not restricted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use crate::repository;
 
-/// Our crates, each with those of ours that it may use.
+/// The workspace's crates, each with the workspace crates on which it may depend.
 const OURS: [(&str, &[&str]); 15] = [
     ("machine", &[]),
     ("environment", &[]),
@@ -59,7 +59,7 @@ const OURS: [(&str, &[&str]); 15] = [
     ("apps", &["sdk"]),
 ];
 
-/// Crates of others that only some of ours may use at all. What `machine` may use is named whole.
+/// Third-party crates on which only the listed workspace crates may depend. `machine` has a separate, complete list.
 const THEIRS: [(&str, &[&str]); 6] = [
     ("openraft", &["node"]),
     ("wasmtime", &["host"]),
@@ -69,7 +69,7 @@ const THEIRS: [(&str, &[&str]); 6] = [
     ("rustls", &["credentials"]),
 ];
 
-/// All that `machine` may use: nothing with a clock, a socket, a file or a thread in it.
+/// The complete list of allowed dependencies of `machine`. None of them uses a clock, socket, file or thread.
 const MACHINE_MAY_USE: [&str; 5] = ["bytes", "serde_json", "sha2", "thiserror", "xxhash-rust"];
 
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
@@ -84,7 +84,7 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     Ok(problems)
 }
 
-/// The crate whose manifest stands at `path`, by the name in [`OURS`].
+/// Returns the name in [`OURS`] of the crate whose manifest is at `path`.
 fn crate_of(path: &str) -> Option<&str> {
     let parts: Vec<&str> = path.split('/').collect();
     match parts[..] {
@@ -135,7 +135,7 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-/// The workspace's dependencies under their real names: the key there may be an alias.
+/// Maps each key in the workspace's dependencies, which may be an alias, to its package name.
 fn packages(workspace: &Table) -> BTreeMap<String, String> {
     let shared = workspace
         .get("workspace")
@@ -153,7 +153,7 @@ fn package_of(key: &str, value: &Value) -> String {
     value.get("package").and_then(Value::as_str).unwrap_or(key).to_owned()
 }
 
-/// What a crate uses outside its tests, with `seachange-` taken off ours.
+/// Returns a crate's dependencies, excluding dev-dependencies. The `seachange-` prefix is removed.
 fn used(manifest: &Table, packages: &BTreeMap<String, String>) -> BTreeSet<String> {
     let mut tables = vec![manifest];
     if let Some(Value::Table(targets)) = manifest.get("target") {

@@ -1,21 +1,21 @@
-//! Words that may stand in some files only.
+//! Restricts the use of certain Rust paths to certain files.
 
 use std::path::Path;
 
 use crate::repository;
 use crate::source::{Source, uses, words};
 
-/// Paths that may be named in some files only.
+/// A set of Rust paths that are banned in some files.
 struct Rule {
-    /// Paths such as `tokio::time`; everything below them is meant too.
+    /// The banned paths, such as `tokio::time`, including everything below them.
     banned: &'static [&'static str],
-    /// Files under these beginnings are looked at…
+    /// The path prefixes of the files to check.
     under: &'static [&'static str],
-    /// …but for those under these.
+    /// The path prefixes of exempt files.
     but: &'static [&'static str],
-    /// Whether tests are held to it.
+    /// Whether the rule also applies to tests.
     tests_too: bool,
-    /// What to do instead.
+    /// The advice that is printed for a violation.
     instead: &'static str,
 }
 
@@ -49,7 +49,8 @@ const RULES: [Rule; 5] = [
             "std::time::SystemTime",
         ],
         under: &["crates/"],
-        // Real threads run simulations side by side, for a real time: nothing of it is seen by a run.
+        // The explorer runs simulations in parallel on real threads, with a real time limit. No simulation can observe
+        // either.
         but: &["crates/environment/", "crates/sim/src/explore.rs"],
         tests_too: false,
         instead: "go through environment::Environment, so that the simulator can stand in for the world",
@@ -84,7 +85,7 @@ const RULES: [Rule; 5] = [
     },
 ];
 
-/// Single words in single files that stand there all the same, each with its reason.
+/// Exceptions to the rules: the file, the path that it may use, and the reason.
 const EXCEPTIONS: [(&str, &str, &str); 3] = [
     (
         "crates/edge/src/timer.rs",
@@ -143,7 +144,7 @@ fn check_file(path: &str, text: &str) -> Vec<String> {
     problems
 }
 
-/// Whether the whole file is a test or an example: no node runs it.
+/// Returns whether the whole file is a test, example or benchmark, and therefore never runs in a node.
 pub fn is_test(path: &str) -> bool {
     ["/tests/", "/examples/", "/benches/"]
         .iter()
@@ -151,14 +152,15 @@ pub fn is_test(path: &str) -> bool {
         || path.ends_with("/tests.rs")
 }
 
-/// Where `code` names what is banned: written out, or brought in by `use`, at most once a line and name.
+/// Returns the offsets at which `code` names a banned path, either in full or through `use`. Each path is reported at
+/// most once per line.
 fn found(code: &str, banned: &[&'static str]) -> Vec<(usize, &'static str)> {
     let imports = uses(code);
     let mut found = Vec::new();
     for &name in banned {
         let mut places = words(code, name);
         for (at, path) in &imports {
-            // `use std::time;` is as good as all that lies below it.
+            // An import such as `use std::time;` gives access to everything below that module.
             let opens = name.contains("::") && name.starts_with(&format!("{path}::")) && path.contains("::");
             let glob = path
                 .strip_suffix("::*")

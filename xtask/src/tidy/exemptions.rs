@@ -1,5 +1,5 @@
-//! xtask/tidy.toml: what may be longer than the rule, how long at most, and why. It can only shrink: an exemption that
-//! nothing needs any more is a problem too.
+//! Parses xtask/tidy.toml, which lists the files and functions that may exceed the length limits, each with its own
+//! limit and a reason. An exemption that is no longer needed is reported too, so the list can only shrink.
 
 use std::path::Path;
 
@@ -10,12 +10,12 @@ use crate::repository;
 
 const PATH: &str = "xtask/tidy.toml";
 
-/// The list, with a mark on each that was needed.
+/// The exemptions, each with a flag that records whether it was needed.
 pub struct Exemptions(Vec<Exemption>);
 
 struct Exemption {
     path: String,
-    /// None: the file as a whole.
+    /// `None` if the exemption is for the whole file.
     function: Option<String>,
     lines: usize,
     needed: bool,
@@ -40,12 +40,12 @@ impl Exemptions {
         Ok(Exemptions(list))
     }
 
-    /// How many lines the file may have, if it is exempt; `lines` is how many it has.
+    /// Returns the file's line limit if it is exempt. `lines` is its actual length.
     pub fn lines_of_file(&mut self, path: &str, lines: usize) -> Option<usize> {
         self.find(path, None, lines > super::FILE_LINES_MAX)
     }
 
-    /// How many lines the function may have, if it is exempt; `lines` is how many it has.
+    /// Returns the function's line limit if it is exempt. `lines` is its actual length.
     pub fn lines_of_function(&mut self, path: &str, name: &str, lines: usize) -> Option<usize> {
         self.find(path, Some(name), lines > super::FUNCTION_LINES_MAX)
     }
@@ -59,7 +59,7 @@ impl Exemptions {
         Some(found.lines)
     }
 
-    /// Those that nothing needed, as problems.
+    /// Returns a problem for each exemption that was not needed.
     pub fn unused(&self) -> Vec<String> {
         let unused = self.0.iter().filter(|exemption| !exemption.needed);
         unused

@@ -1,5 +1,6 @@
-//! Every limit is met by a test: each constant, and each field of a `Limits`, of a `limits.rs` is named in a test of its
-//! crate. What is no limit but the size of a buffer or the length of a pause is listed in xtask/limits.toml, with why.
+//! Checks that every limit is tested. Each constant in a `limits.rs`, and each field of its `Limits`, must be named in
+//! a test of its crate. Values that are not limits, such as buffer sizes and delays, are exempted in xtask/limits.toml
+//! with a reason.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,15 +13,15 @@ use crate::source::{Source, words};
 
 const PATH: &str = "xtask/limits.toml";
 
-/// A limit: where it stands, and its name.
+/// The path of a limit's file, and the limit's name.
 type Limit = (String, String);
 
-/// The limits and the tests of a repository, gathered file by file.
+/// The limits and tests of the repository, collected file by file.
 pub struct Limits {
     limits: Vec<Limit>,
     /// The code of all tests, by crate.
     tests: BTreeMap<String, String>,
-    /// Those that need no test, with why.
+    /// The limits that need no test, with the reasons.
     exempt: BTreeMap<String, String>,
 }
 
@@ -50,7 +51,7 @@ impl Limits {
         })
     }
 
-    /// Takes note of a Rust file.
+    /// Collects the limits and tests of a Rust file.
     pub fn note(&mut self, path: &str, text: &str) {
         let source = Source::parse(text);
         let is_test = crate::arrows::is_test(path);
@@ -63,7 +64,7 @@ impl Limits {
         }
     }
 
-    /// Limits that no test names, and exemptions that nothing needs.
+    /// Returns the untested limits and the unused exemptions.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let mut unused: Vec<&String> = self.exempt.keys().collect();
@@ -88,7 +89,8 @@ impl Limits {
         problems
     }
 
-    /// What the deterministic half limits may be tested wherever it is used; all else in its own crate.
+    /// Returns whether a test names the limit. A limit of `machine` may be tested in any crate except `client`; any
+    /// other limit must be tested in its own crate.
     fn is_tested(&self, path: &str, name: &str) -> bool {
         let own = crate_of(path);
         self.tests
@@ -106,7 +108,7 @@ fn crate_of(path: &str) -> &str {
     }
 }
 
-/// Constants of any visibility, and the fields of `struct Limits`.
+/// Returns the names of the non-private constants and of the fields of `struct Limits`.
 fn names(code: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut in_limits = false;

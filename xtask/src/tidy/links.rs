@@ -1,10 +1,10 @@
-//! Links between the repository's Markdown files lead to a file, and to a heading, that exists.
+//! Checks that links between the repository's Markdown files point to existing files and headings.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// Every link of a file that leads nowhere.
+/// Returns a problem for each broken link in a file.
 pub fn check(root: &Path, path: &str, text: &str) -> Vec<String> {
     let dead = links(text).into_iter().filter(|link| !leads(root, path, link));
     dead.map(|link| format!("{path}: links to {link}, which does not exist"))
@@ -24,7 +24,7 @@ fn leads(root: &Path, from: &str, link: &str) -> bool {
     }
 }
 
-/// Lines of a text that are not within a block of code.
+/// Returns the lines that are outside code blocks.
 fn prose(text: &str) -> impl Iterator<Item = &str> {
     let mut in_code = false;
     text.lines().filter(move |line| {
@@ -34,7 +34,7 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// What stands in the parentheses of `[text](link)`, but for addresses elsewhere.
+/// Returns the targets of all `[text](link)` links, except external URLs.
 fn links(text: &str) -> Vec<&str> {
     prose(text)
         .flat_map(|line| line.split("](").skip(1))
@@ -43,7 +43,7 @@ fn links(text: &str) -> Vec<&str> {
         .collect()
 }
 
-/// The headings' anchors, as GitHub makes them.
+/// Returns the anchors of all headings, generated as GitHub does.
 fn anchors(text: &str) -> BTreeSet<String> {
     let kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
     let headings = prose(text).filter(|line| line.starts_with('#'));

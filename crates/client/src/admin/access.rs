@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Access control: roles, tokens and TLS settings.
 
 use super::Admin;
 use crate::Error;
@@ -9,26 +9,26 @@ use crate::wire::{
 };
 
 impl Admin {
-    /// Who this client is to the cluster, and whether that counts.
+    /// Returns this client's identity as the cluster sees it, and whether access control is enforced.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn access(&self) -> Result<AccessInfo, Error> {
         self.http.get_json("/v1/access").await
     }
 
-    /// Requires credentials, or no longer.
+    /// Enables or disables the requirement for credentials.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn require_credentials(&self, required: bool) -> Result<AccessChanged, Error> {
         self.put("/v1/access", &AccessRequest { required }).await
     }
 
-    /// Whether somebody may do something, and why.
+    /// Checks whether a principal has a permission, and returns the reason.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn check_access(&self, asked: &AccessCheckParameters) -> Result<AccessCheck, Error> {
         let query = query_string(&[
             ("principal", Some(asked.principal.clone())),
@@ -38,54 +38,55 @@ impl Admin {
         self.http.get_json(&format!("/v1/access/check{query}")).await
     }
 
-    /// Who was refused at the node that answers, or would be if credentials were required.
+    /// Lists the clients that the responding node rejected, or would reject if credentials were required.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn refused(&self) -> Result<RefusedList, Error> {
         self.http.get_json("/v1/access/refused").await
     }
 
-    /// Says that the administrators' credentials are lost, with the secret of the data directory of the node that is asked.
+    /// Starts the recovery from lost administrator credentials. `secret` is the secret in the data directory of the
+    /// node that receives the request.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn recover_access(&self, secret: &str) -> Result<AccessRecovery, Error> {
         let request = HttpRequest::post("/v1/access/recover", "");
         let request = request.header("authorization", format!("Seachange-Owner {secret}"));
         self.http.send(&request).await?.json()
     }
 
-    /// All roles, with what they grant and to whom.
+    /// Lists all roles, with their grants and holders.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn roles(&self) -> Result<RoleList, Error> {
         self.http.get_json("/v1/roles").await
     }
 
-    /// Makes or changes a role.
+    /// Creates or updates a role.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn set_role(&self, role: &str, grants: Vec<String>) -> Result<AccessChanged, Error> {
         self.put(&format!("/v1/roles/{}", escape(role)), &RoleRequest { grants })
             .await
     }
 
-    /// Removes a role: whoever has it loses what it grants.
+    /// Deletes a role. Its holders lose its grants.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn remove_role(&self, role: &str) -> Result<AccessChanged, Error> {
         let request = HttpRequest::delete(format!("/v1/roles/{}", escape(role)));
         self.http.send(&request).await?.json()
     }
 
-    /// Gives a role to a principal or `group:NAME`, or takes it.
+    /// Grants a role to a principal or to `group:NAME` if `gives` is true, and revokes it otherwise.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn give_role(&self, role: &str, holder: &str, gives: bool) -> Result<AccessChanged, Error> {
         let path = format!("/v1/roles/{}/holders/{}", escape(role), escape(holder));
         let request = match gives {
@@ -95,43 +96,43 @@ impl Admin {
         self.http.send(&request).await?.json()
     }
 
-    /// All tokens, as far as the cluster knows them.
+    /// Lists all tokens. The cluster does not know their secrets.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn tokens(&self) -> Result<TokenList, Error> {
         self.http.get_json("/v1/tokens").await
     }
 
-    /// Makes a token. It is in the answer, and nobody can show it again.
+    /// Creates a token. The response contains its secret, which cannot be retrieved again.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn make_token(&self, asked: &TokenRequest) -> Result<TokenMade, Error> {
         self.http.post_json("/v1/tokens", asked).await
     }
 
-    /// Revokes a token, by its id.
+    /// Revokes the token with the given id.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn revoke_token(&self, id: &str) -> Result<AccessChanged, Error> {
         let request = HttpRequest::delete(format!("/v1/tokens/{}", escape(id)));
         self.http.send(&request).await?.json()
     }
 
-    /// How connections are secured, and what the node that answers has for it.
+    /// Returns the cluster's TLS settings and the responding node's certificates.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn tls(&self) -> Result<TlsInfo, Error> {
         self.http.get_json("/v1/tls").await
     }
 
-    /// Plans that connections are secured in another way; gives the change's id.
+    /// Plans a change of the TLS settings, and returns the id of the change.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn plan_tls(&self, asked: &TlsRequest) -> Result<Planned, Error> {
         let body = serde_json::to_vec(asked).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest {

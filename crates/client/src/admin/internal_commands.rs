@@ -9,7 +9,7 @@ impl Admin {
     /// Plans a change like [`Admin::plan_change`], to a version that may have internal commands.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn plan_extended(&self, plan: &ExtendedPlanRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/changes", plan).await
     }
@@ -17,7 +17,7 @@ impl Admin {
     /// Checks a plan like [`Admin::dry_run`], for a version that may have internal commands.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn dry_run_extended(&self, plan: &ExtendedPlanRequest) -> Result<DryRun, Error> {
         let body = serde_json::to_vec(plan).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/changes/dry-run", body)
@@ -29,7 +29,7 @@ impl Admin {
     /// Returns the internal commands of each version of an application.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn internal_commands(&self, application: &str) -> Result<InternalCommands, Error> {
         let path = format!("/v1/apps/{}/internal-commands", escape(application));
         match self.http.get_json(&path).await {

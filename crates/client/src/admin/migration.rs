@@ -1,4 +1,4 @@
-//! What concerns two clusters: rows that come from one to the other, and clients that do.
+//! Calls that involve two clusters: data migrations and takeovers.
 
 use bytes::Bytes;
 
@@ -12,42 +12,42 @@ use crate::wire::{
 };
 
 impl Admin {
-    /// Migrations that are kept, by id.
+    /// Lists the retained migrations, ordered by id.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn migrations(&self) -> Result<MigrationList, Error> {
         self.http.get_json("/v1/migrations").await
     }
 
-    /// Has rows come from another cluster; gives the migration's id.
+    /// Plans a migration of rows from another cluster, and returns its id.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn plan_migration(&self, asked: &MigrationRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/migrations", asked).await
     }
 
-    /// Steers a migration.
+    /// Controls a migration, for example to pause or resume it.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn steer_migration(&self, id: u64, asked: &MigrationStep) -> Result<MigrationSteered, Error> {
         self.http.post_json(&format!("/v1/migrations/{id}"), asked).await
     }
 
-    /// Gives a migration that comes from no cluster its next rows.
+    /// Sends the next rows of an import, which is a migration without a source cluster.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn send_rows(&self, id: u64, rows: &MigrationRows) -> Result<MigrationRowsTaken, Error> {
         self.http.post_json(&format!("/v1/migrations/{id}/rows"), rows).await
     }
 
-    /// What the rows of a range of keys add up to.
+    /// Returns the digest of the rows in a key range.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn range_digest(
         &self,
         application: &str,
@@ -64,28 +64,29 @@ impl Admin {
             .await
     }
 
-    /// Who serves the clients of the cluster.
+    /// Returns which cluster serves this cluster's clients.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn handover(&self) -> Result<HandoverRecord, Error> {
         self.http.get_json("/v1/handover").await
     }
 
-    /// Asks a cluster to hand over, or not to: for the leader of the one that takes over. May be asked again.
+    /// Requests or cancels a handover. The leader of the cluster that takes over makes this call. It is safe to retry.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn hand_over(&self, asked: &HandoverRequest) -> Result<HandoverDecided, Error> {
         let body = serde_json::to_vec(asked).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/handover", body).header("content-type", "application/json");
         self.http.send(&request.repeat(Repeat::Freely)).await?.json()
     }
 
-    /// Some of the sessions, consumers and timers of a cluster that has stopped for another one, behind a key.
+    /// Returns one page of the sessions, consumers and timers of a cluster that is fenced for a takeover. The page
+    /// starts after the given key.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn carried(&self, behind: &[u8]) -> Result<Bytes, Error> {
         let digits: String = behind.iter().map(|byte| format!("{byte:02x}")).collect();
         let query = query_string(&[("behind", Some(digits))]);
@@ -94,34 +95,34 @@ impl Admin {
             .await
     }
 
-    /// Has a cluster serve again that has handed over to another one, which is lost.
+    /// Makes a cluster serve again after it has handed over to another cluster that is now lost.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn reopen(&self, asked: &ReopenRequest) -> Result<HandoverDecided, Error> {
         self.http.post_json("/v1/handover/reopen", asked).await
     }
 
-    /// From whom the cluster has taken over, or is to, by id.
+    /// Lists the cluster's past and pending takeovers, ordered by id.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn takeovers(&self) -> Result<TakeoverList, Error> {
         self.http.get_json("/v1/takeovers").await
     }
 
-    /// Has the cluster take over from another one; gives the change's id.
+    /// Plans a takeover from another cluster, and returns the id of the change.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn take_over(&self, asked: &TakeoverRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/takeovers", asked).await
     }
 
-    /// Has the cluster serve the clients of another one that is lost while it took over from it.
+    /// Forces a takeover to complete after the old cluster was lost, so that this cluster serves its clients.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn force_takeover(&self, id: u64) -> Result<StepTaken, Error> {
         self.http.post_json(&format!("/v1/takeovers/{id}/force"), &()).await
     }

@@ -9,7 +9,7 @@ impl Admin {
     /// Returns [`Admin::usage`] together with the number of pending timers for each command.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn usage_with_timers(&self, application: &str) -> Result<ApplicationUsage, Error> {
         let path = format!("/v1/apps/{}/usage", escape(application));
         self.http.get_json(&path).await
@@ -18,7 +18,7 @@ impl Admin {
     /// Returns one page of an application's failed timers.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn failed_timers(&self, application: &str, parameters: &TimersParameters) -> Result<Rows, Error> {
         let query = query_string(&[
             ("limit", parameters.limit.map(|limit| limit.to_string())),
@@ -32,7 +32,7 @@ impl Admin {
     /// Makes up to 64 failed timers due now. Keys without a failed timer are ignored.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send). The code is `not_found` if none of the keys has a failed timer.
+    /// See [`Http::send`](crate::Http::send). The code is `not_found` if none of the keys has a failed timer.
     pub async fn retry_timers(&self, application: &str, keys: &TimerKeys) -> Result<TimersResolved, Error> {
         let path = format!("/v1/apps/{}/timers/failed/retry", escape(application));
         self.http.post_json(&path, keys).await
@@ -41,7 +41,7 @@ impl Admin {
     /// Deletes up to 64 failed timers. Keys without a failed timer are ignored.
     ///
     /// # Errors
-    /// As [`Admin::retry_timers`].
+    /// See [`Admin::retry_timers`].
     pub async fn cancel_timers(&self, application: &str, keys: &TimerKeys) -> Result<TimersResolved, Error> {
         let path = format!("/v1/apps/{}/timers/failed/cancel", escape(application));
         self.http.post_json(&path, keys).await

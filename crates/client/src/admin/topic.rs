@@ -1,4 +1,4 @@
-//! Plain topics of Kafka's clients.
+//! Plain Kafka topics, which do not belong to an application.
 
 use hyper::Method;
 
@@ -8,10 +8,10 @@ use crate::http::{HttpRequest, Repeat, escape};
 use crate::wire::{TopicChanged, TopicList, TopicRequest};
 
 impl Admin {
-    /// All plain topics.
+    /// Lists all plain topics.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn topics(&self) -> Result<TopicList, Error> {
         self.http.get_json("/v1/topics").await
     }
@@ -19,23 +19,23 @@ impl Admin {
     /// Creates a topic.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn create_topic(&self, name: &str, asked: &TopicRequest) -> Result<TopicChanged, Error> {
         self.change_topic(Method::POST, name, Some(asked)).await
     }
 
-    /// Gives a topic more partitions, or other configs.
+    /// Adds partitions to a topic, or changes its configuration.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn alter_topic(&self, name: &str, asked: &TopicRequest) -> Result<TopicChanged, Error> {
         self.change_topic(Method::PATCH, name, Some(asked)).await
     }
 
-    /// Deletes a topic, with its records and the offsets in it.
+    /// Deletes a topic, with its records and committed offsets.
     ///
     /// # Errors
-    /// As [`Http::send`](crate::Http::send).
+    /// See [`Http::send`](crate::Http::send).
     pub async fn delete_topic(&self, name: &str) -> Result<TopicChanged, Error> {
         self.change_topic(Method::DELETE, name, None).await
     }

@@ -1,4 +1,4 @@
-//! What the driver does with each answer.
+//! The driver's handling of responses.
 
 use environment::Moment;
 
@@ -16,7 +16,7 @@ impl Driver {
         };
         link.heard(answers.len(), now);
         for (ticket, answer) in answers {
-            // A request that has ended meanwhile, or a second answer to the same.
+            // Ignore a response to a request that has already finished, and a duplicate response.
             let Some(pending) = self.requests.get_mut(&ticket).filter(|pending| pending.on == Some(id)) else {
                 continue;
             };
@@ -48,7 +48,7 @@ impl Driver {
         }
     }
 
-    /// The link does what it is for.
+    /// Resets the failure state after the current connection has served a request.
     fn served(&mut self, id: LinkId) {
         if self.route == Route::Linked(id)
             && let Some(link) = self.links.get(&id)
@@ -80,15 +80,15 @@ impl Driver {
         self.finish(ticket, Ok(Answer::Session(session)));
     }
 
-    /// The cluster did not apply this attempt, and does not know of earlier ones. Where there was none whose end is
-    /// unknown, the request was surely never applied, and goes into a new session.
+    /// Handles an expired session. The cluster did not apply this attempt, and has no record of earlier ones. If no
+    /// earlier attempt has an unknown outcome, the request was never applied, so it is retried in a new session.
     fn expired(&mut self, ticket: Ticket, reply: Reply, now: Moment) {
         let Some(pending) = self.requests.get_mut(&ticket) else {
             return;
         };
         pending.on = None;
         let Some(slot) = pending.slot else {
-            // Not our session: whoever's it is decides.
+            // The session belongs to the caller, which must decide what to do.
             return self.finish(ticket, Ok(Answer::Reply(reply)));
         };
         let doubt = pending.doubt;
@@ -120,7 +120,7 @@ impl Driver {
         let pending = self.requests.get(&ticket);
         let may_be_applied = pending.is_some_and(|pending| pending.is_in_doubt());
         match error.code.retry() {
-            // The right may have gone since.
+            // The permission may have been revoked after the earlier attempt.
             Retry::No if may_be_applied && matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {
                 let text = format!(
                     "an earlier attempt had no answer, and this one was refused: {}",
@@ -128,8 +128,8 @@ impl Driver {
                 );
                 self.finish(ticket, Err(Error::OutcomeUnknown(text)));
             }
-            // A node that knows no leader has waited for one, and one that cannot confirm a read may have been left
-            // behind; perhaps another has heard more.
+            // Try another node for these two codes. A node without a leader has already waited for one, and a node that
+            // cannot confirm a read may be lagging.
             Retry::Later if !matches!(error.code, Code::NoLeader | Code::ReadUnconfirmed) => self.delay(ticket, now),
             Retry::Later | Retry::Elsewhere => {
                 self.leave(id, &error, now);
@@ -155,7 +155,7 @@ impl Driver {
         }
     }
 
-    /// No session is to be had: those who wait for one are told. The next request asks again.
+    /// Fails all requests that wait for a session, after the cluster refused to open one. The next request tries again.
     fn session_refused(&mut self, error: &ErrorAnswer) {
         self.opening = None;
         for ticket in self.unclaimed.clone() {
@@ -163,8 +163,8 @@ impl Driver {
         }
     }
 
-    /// Another node is to be asked. The link stays until it has answered what it still owes: those answers are known
-    /// outcomes, which a cut would turn into doubts.
+    /// Switches to another node. The connection stays open until its outstanding responses arrive, because closing it
+    /// would make their outcomes unknown.
     fn leave(&mut self, id: LinkId, error: &ErrorAnswer, now: Moment) {
         if self.route != Route::Linked(id) {
             return;

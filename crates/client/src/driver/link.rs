@@ -1,4 +1,4 @@
-//! One connection of the framed protocol: made, read and written by tasks of its own, which speak to the driver.
+//! One connection of the binary client protocol. Separate tasks establish, read and write it, and report to the driver.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,30 +15,30 @@ use crate::limits;
 use crate::wire::frames::{self, FromClient, FromServer, Hello, HelloAnswer};
 use crate::wire::{Code, Problem};
 
-/// Number of a connection, never used again by its client.
+/// The id of a connection. A client never reuses one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LinkId(pub(super) u64);
 
-/// A connection in use, as the driver sees it. Dropping it ends its tasks and closes the socket.
+/// The driver's handle to an established connection. Dropping it stops the connection's tasks and closes the socket.
 pub(super) struct Link {
     pub(super) address: String,
-    /// Frames to be written; bounded by the requests in flight, since each is sent once on a link before it is
-    /// answered.
+    /// The frames for the writer task. They are bounded by the requests in flight, because a request is sent only once
+    /// on a connection until it gets a response.
     out: mpsc::UnboundedSender<Vec<u8>>,
-    /// Frames encoded and not yet handed to the writer.
+    /// Encoded frames that have not been passed to the writer yet.
     buffer: Vec<u8>,
-    /// Requests sent and not answered.
+    /// The number of requests that await a response.
     pub(super) outstanding: usize,
-    /// Since when an answer is waited for.
+    /// The time of the last response, or of the first request after an idle period.
     pub(super) quiet_since: Moment,
-    /// When bytes last got through, as far as that says anything.
+    /// The time of the last progress on a large write.
     written: Written,
-    /// Dropped with the link, which ends reader and writer wherever they wait.
+    /// Dropping these senders stops the reader and the writer at their current await points.
     _stop: [oneshot::Sender<()>; 2],
 }
 
-/// When the writer last got bytes of something large through: a slow network that takes them is not dead. Small requests do not
-/// count, since the system takes them for a node that hangs too.
+/// The time at which the writer last made progress on a large write, which shows that a slow connection is still alive.
+/// Small writes do not count, because the kernel accepts them even if the node hangs.
 #[derive(Clone)]
 struct Written {
     clock: Arc<dyn Clock>,
@@ -56,7 +56,7 @@ impl Written {
     }
 }
 
-/// A connection whose first frames have been exchanged.
+/// A connection that has completed its handshake.
 pub(super) struct Made {
     stream: Box<dyn Stream>,
     rest: BytesMut,
@@ -99,7 +99,7 @@ impl Link {
         }
     }
 
-    /// Adds a request, as `encode` writes it; it leaves with the next [`Link::flush`].
+    /// Buffers the request that `encode` writes. It is sent by the next [`Link::flush`].
     pub(super) fn send(
         &mut self,
         now: Moment,
@@ -118,7 +118,7 @@ impl Link {
 
     pub(super) fn flush(&mut self) {
         if !self.buffer.is_empty() {
-            // A writer that is gone has said, or is about to say, that the link is lost.
+            // If the writer has exited, it has reported or will report the connection as lost.
             let _ = self.out.send(std::mem::take(&mut self.buffer));
         }
     }
@@ -128,13 +128,14 @@ impl Link {
         self.quiet_since = now;
     }
 
-    /// When the link is to be taken for dead unless something comes.
+    /// Returns the time at which the connection counts as dead unless a response arrives, or `None` if no request is
+    /// outstanding.
     pub(super) fn dead_at(&self) -> Option<Moment> {
         (self.outstanding > 0).then(|| self.quiet_since.max(self.written.at()) + limits::SILENCE)
     }
 }
 
-/// Connects and exchanges the first frames, within [`limits::CONNECT`]; then tells the driver.
+/// Connects and performs the handshake within [`limits::CONNECT`], and reports the result to the driver.
 pub(super) async fn run_connect(
     environment: Environment,
     id: LinkId,
@@ -148,20 +149,20 @@ pub(super) async fn run_connect(
         Ok(Err(Unmade::TurnedAway(problem))) => Event::TurnedAway(id, problem),
         Err(_) => Event::Lost(id, format!("no connection within {} ms", limits::CONNECT.as_millis())),
     };
-    // Nobody listens once the client is gone.
+    // The send fails only if the client has been dropped.
     let _ = events.send(event).await;
 }
 
-/// Why a connection was not made.
+/// The reason why a connection failed.
 enum Unmade {
     /// Another attempt may succeed.
     Lost(String),
-    /// None will: the node does not take this client's credentials.
+    /// The node rejected this client's credentials, so no retry can succeed.
     TurnedAway(Box<Problem>),
 }
 
 impl Unmade {
-    /// As the server says it of the whole connection.
+    /// Converts an error with which the server rejects the whole connection.
     fn by(error: frames::ErrorAnswer) -> Unmade {
         match error.code {
             Code::Unauthenticated | Code::PermissionDenied => {
@@ -222,7 +223,7 @@ fn first_answer(raw: &frames::RawFrame) -> Result<HelloAnswer, Unmade> {
     }
 }
 
-/// Bytes of the answer to a command that says little.
+/// The typical size of a small reply frame, which is used to estimate the number of frames in a buffer.
 const ANSWER_BYTES: usize = 32;
 
 async fn run_reader(
@@ -235,7 +236,7 @@ async fn run_reader(
     loop {
         let mut answers = Vec::with_capacity((buffer.len() / ANSWER_BYTES).min(limits::BATCH_MAX));
         let decoded = decode_all(&mut buffer, &mut answers);
-        // What came before the damage is sound.
+        // Frames that precede a decoding error are valid, so deliver them first.
         if !answers.is_empty() && events.send(Event::Answers(id, answers)).await.is_err() {
             return;
         }
@@ -256,7 +257,7 @@ async fn run_reader(
     }
 }
 
-/// Every whole frame in the buffer. An error that concerns the whole connection is its end.
+/// Decodes all complete frames in the buffer. Fails on an error that applies to the whole connection.
 fn decode_all(buffer: &mut BytesMut, answers: &mut Vec<(u64, FromServer)>) -> Result<(), Unmade> {
     let lost = |error: frames::FrameError| Unmade::Lost(error.to_string());
     while let Some(raw) = frames::decode(buffer).map_err(lost)? {
@@ -308,6 +309,6 @@ async fn run_writer(
             }
         }
     }
-    // The driver has let go; the peer may have closed already.
+    // The driver has dropped the connection. The server may already have closed it.
     let _ = write.shutdown().await;
 }

@@ -1,5 +1,5 @@
-//! The one task that owns a client's state: requests, sessions, connections. Callers and connections speak to it by
-//! events; it never waits for anything else.
+//! The driver: the single task that owns a client's requests, sessions and connections. Callers and connections send it
+//! events. It never waits for anything other than those events and its timer.
 
 mod answers;
 mod link;
@@ -30,30 +30,30 @@ use together::Together;
 pub(crate) use pending::{Answer, Ask, Call, Done, NewRequest};
 pub(crate) use together::{Ended, NewTogether};
 
-/// All that can wake the driver, apart from time.
+/// An event that wakes the driver.
 enum Event {
-    /// A caller asks.
+    /// A caller has made a request.
     Called(Call),
-    /// Nobody can ask any more.
+    /// Every client handle has been dropped.
     CallersGone,
-    /// A connection has exchanged its first frames.
+    /// A connection has completed its handshake.
     Connected(LinkId, Made),
-    /// A connection could not be made, or has ended.
+    /// A connection could not be established, or has closed.
     Lost(LinkId, String),
-    /// The node takes nothing from this client, whoever else asks it: to try again is of no use.
+    /// The node rejected this client's credentials, so retrying is pointless.
     TurnedAway(LinkId, Box<Problem>),
-    /// Answers by correlation id.
+    /// Responses, with their correlation ids.
     Answers(LinkId, Vec<(u64, FromServer)>),
 }
 
-/// Where requests go now.
+/// The connection on which new requests are sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Route {
-    /// Nowhere; not before that moment.
+    /// There is no connection. The next attempt to connect starts no earlier than this time.
     None(Moment),
-    /// To a connection that is being made.
+    /// A connection to this address is being established.
     Connecting(LinkId, String),
-    /// There.
+    /// This connection is established.
     Linked(LinkId),
 }
 
@@ -69,31 +69,31 @@ pub(crate) struct Driver {
     addresses: Addresses,
     cluster: Option<u64>,
     route: Route,
-    /// The one of the route, and those left that still owe answers.
+    /// The current connection, and earlier ones that still have outstanding responses.
     links: BTreeMap<LinkId, Link>,
     link_next: u64,
-    /// Times in a row that the route failed.
+    /// The number of consecutive failures of the route.
     failures: u32,
-    /// Redirections by first frames in a row.
+    /// The number of consecutive redirects during handshakes.
     hops: u32,
-    /// Why the last thing that failed did.
+    /// The reason for the most recent failure.
     reason: String,
 
     sessions: Sessions,
-    /// The request for our session, while there is one.
+    /// The pending request that opens the client's own session, if any.
     opening: Option<Ticket>,
-    /// Boxed, since a map moves what it holds.
+    /// All unfinished requests. They are boxed because the map moves its values.
     requests: BTreeMap<Ticket, Box<Pending>>,
-    /// Commands among those that a caller waits for together, by the first one's ticket.
+    /// The unfinished batches, by the ticket of their first command.
     together: BTreeMap<Ticket, Together>,
     ticket_next: Ticket,
-    /// Requests that have no place in a session yet.
+    /// Requests that have no sequence number yet.
     unclaimed: BTreeSet<Ticket>,
-    /// Requests to be sent as soon as there is a link.
+    /// Requests to send as soon as a connection is available.
     ready: BTreeSet<Ticket>,
-    /// Requests that pause.
+    /// Requests that are backing off, with their retry times.
     delayed: BTreeSet<(Moment, Ticket)>,
-    /// When callers stop waiting; one for each caller. Of those that wait for several requests, with the first ticket.
+    /// One deadline per caller. A batch is identified by its first ticket.
     deadlines: BTreeSet<(Moment, Ticket)>,
 }
 
@@ -133,7 +133,7 @@ impl Driver {
         }
     }
 
-    /// Runs until nobody can ask any more.
+    /// Runs until every client handle has been dropped.
     pub(crate) async fn run(mut self) {
         let mut batch = Vec::new();
         loop {
@@ -159,7 +159,7 @@ impl Driver {
         }
     }
 
-    /// Waits for events, or for the moment at which something is due.
+    /// Waits for events, or until the next timer is due.
     async fn wait(&mut self, batch: &mut Vec<Event>) {
         let mut requests = Vec::new();
         poll_fn(|context| {
@@ -218,7 +218,7 @@ impl Driver {
         self.ticket_next = tickets.end;
         self.together.insert(first, together);
         for ticket in tickets {
-            // Most find a place at once, and need not wait for one.
+            // Most commands get a sequence number immediately, and can bypass the queue.
             let slot = match self.unclaimed.is_empty() {
                 true => self.sessions.take(),
                 false => None,
@@ -237,7 +237,7 @@ impl Driver {
         ticket
     }
 
-    /// Puts a request where its next step will be taken.
+    /// Queues a request for its next step, which is either to get a sequence number or to be sent.
     fn make_ready(&mut self, ticket: Ticket) {
         match self.requests.get(&ticket) {
             Some(pending) if pending.kind == Kind::Own && pending.slot.is_none() => self.unclaimed.insert(ticket),
@@ -286,7 +286,7 @@ impl Driver {
             && self.hops < limits::HOPS_MAX
             && self.addresses.follow(leader, now)
         {
-            // Better to go there before anything is sent than after it has been sent back.
+            // Redirect to the leader now, which is cheaper than having requests rejected first.
             self.hops += 1;
             self.counters.leader_moves.add();
             self.route = Route::None(now);
@@ -297,7 +297,8 @@ impl Driver {
         self.route = Route::Linked(id);
     }
 
-    /// The route cannot be used: the next is tried, at once the first time, later after pauses.
+    /// Abandons the current route and schedules the next connection attempt: immediately after the first failure, and
+    /// with backoff after further ones.
     fn stumble(&mut self, reason: String, now: Moment) {
         tracing::debug!(client = %self.options.name, %reason, failures = self.failures, "looking for another node");
         self.failures += 1;
@@ -336,7 +337,8 @@ impl Driver {
         }
     }
 
-    /// Nothing that waits will be taken. What may have been applied before stays in doubt.
+    /// Fails all pending requests after a node rejected the credentials. A request that an earlier attempt may have
+    /// applied fails with an unknown outcome.
     fn turned_away(&mut self, id: LinkId, problem: &Problem, now: Moment) {
         self.lost(id, problem.detail.clone(), now);
         for (_, ticket) in std::mem::take(&mut self.deadlines) {
@@ -353,7 +355,7 @@ impl Driver {
         }
     }
 
-    /// An attempt has ended without an answer.
+    /// Handles an attempt that ended without a response.
     fn attempt_lost(&mut self, ticket: Ticket, reason: &str) {
         let Some(pending) = self.requests.get_mut(&ticket) else {
             return;
@@ -400,7 +402,7 @@ impl Driver {
         }
     }
 
-    /// Nobody waits for the request any longer, if it is not finished.
+    /// Fails a request whose deadline has passed, unless it has already finished.
     fn give_up(&mut self, ticket: Ticket, reason: String) {
         let error = match self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
             true => Error::OutcomeUnknown(reason),
@@ -412,7 +414,7 @@ impl Driver {
     fn delay(&mut self, ticket: Ticket, now: Moment) {
         if let Some(pending) = self.requests.get_mut(&ticket) {
             pending.repeats += 1;
-            // The node that asks for a pause gets one, from the first repeat on.
+            // The node asked for a delay, so back off even before the first retry.
             let until = now + limits::pause(pending.repeats + 1);
             pending.delayed = Some(until);
             self.delayed.insert((until, ticket));
@@ -431,7 +433,7 @@ impl Driver {
         }
     }
 
-    /// Gives requests their places in our session; asks for a session if there is none.
+    /// Assigns sequence numbers to waiting requests, and requests a session if none is open.
     fn give_places(&mut self) {
         while let Some(ticket) = self.unclaimed.first().copied()
             && let Some(slot) = self.sessions.take()
@@ -500,7 +502,7 @@ impl Driver {
         }
     }
 
-    /// Ends a request and tells its caller.
+    /// Completes a request and notifies its caller.
     fn finish(&mut self, ticket: Ticket, result: Result<Answer, Error>) {
         let Some(pending) = self.requests.remove(&ticket) else {
             return;
@@ -516,7 +518,7 @@ impl Driver {
         match pending.caller {
             Some(Caller::Alone { deadline, answer, .. }) => {
                 self.deadlines.remove(&(deadline, ticket));
-                // A caller that no longer waits wants no answer.
+                // The caller may have dropped its future.
                 let _ = answer.send(Done {
                     result,
                     attempts: pending.attempts,

@@ -8,24 +8,24 @@ use crate::Error;
 use crate::places::Places;
 use crate::wire::frames::{FromClient, Get, Reply, Row, Submit};
 
-/// Number of a request, never used again by its client; its correlation id too.
+/// The id of a request, which is also its correlation id. A client never reuses one.
 pub(super) type Ticket = u64;
 
-/// What a caller asks of the driver.
+/// An operation that a caller requests from the driver.
 #[derive(Debug)]
 pub(crate) enum Ask {
-    /// A command, in the client's own session.
+    /// Submits a command in the client's own session.
     Submit(Submit),
-    /// A command with whatever claim it carries, or none.
+    /// Submits a command with the idempotency key that it already has, if any.
     Forward(Submit),
-    /// A session for somebody else.
+    /// Opens a session for the caller.
     OpenSession,
-    /// A row.
+    /// Reads a row.
     Get(Get),
 }
 
 impl Ask {
-    /// Bytes that it brings to the cluster.
+    /// Returns the size of the payload.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Ask::Submit(submit) | Ask::Forward(submit) => submit.payload.len(),
@@ -34,15 +34,15 @@ impl Ask {
     }
 }
 
-/// What callers send to the driver.
+/// A message from a caller to the driver.
 pub(crate) enum Call {
     /// One request.
     One(NewRequest),
-    /// Commands that one caller waits for together.
+    /// A batch of commands that one caller awaits as a whole.
     Together(NewTogether),
 }
 
-/// A request on its way to the driver.
+/// A single request, as a caller sends it to the driver.
 pub(crate) struct NewRequest {
     pub(crate) ask: Ask,
     pub(crate) deadline: Moment,
@@ -50,17 +50,17 @@ pub(crate) struct NewRequest {
     pub(crate) answer: oneshot::Sender<Done>,
 }
 
-/// How a request ended.
+/// The result of a finished request.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) result: Result<Answer, Error>,
     pub(crate) attempts: u32,
-    /// An attempt ended without an answer that says what came of it.
+    /// Whether an attempt ended without a response that reveals its outcome.
     pub(crate) doubt: bool,
 }
 
 impl Done {
-    /// It never left.
+    /// Returns the result of a request that was never sent.
     pub(crate) fn unsent(error: Error) -> Done {
         Done {
             result: Err(error),
@@ -70,7 +70,7 @@ impl Done {
     }
 }
 
-/// What was answered.
+/// The successful response to a request.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Reply(Reply),
@@ -78,49 +78,49 @@ pub(crate) enum Answer {
     Row(Row),
 }
 
-/// Whose request it is.
+/// The kind of a pending request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A caller's, in our session.
+    /// A caller's command in the client's own session.
     Own,
-    /// A caller's, with a claim of its own or none.
+    /// A caller's command with its own idempotency key, or without any.
     Forwarded,
-    /// A session for a caller.
+    /// A request that opens a session for a caller.
     SessionForCaller,
-    /// The client's own session.
+    /// A request that opens the client's own session.
     SessionForUs,
-    /// A caller's, and it changes nothing.
+    /// A caller's read.
     Read,
 }
 
-/// A request that is not finished.
+/// An unfinished request.
 pub(super) struct Pending {
     pub(super) kind: Kind,
-    /// What is sent; none: it is one of several that lie together.
+    /// The frame to send. `None` for a command of a batch, which stores its own commands.
     pub(super) frame: Option<Box<FromClient>>,
     pub(super) caller: Option<Caller>,
-    /// Its place in our session, once it has one.
+    /// The request's session and sequence number, once they are assigned.
     pub(super) slot: Option<Slot>,
-    /// The link on which it waits for an answer.
+    /// The connection on which the request awaits its response.
     pub(super) on: Option<LinkId>,
-    /// Until when it pauses.
+    /// The time until which the request is backing off.
     pub(super) delayed: Option<Moment>,
-    /// An attempt ended without an answer that says what came of it.
+    /// Whether an attempt ended without a response that reveals its outcome.
     pub(super) doubt: bool,
     pub(super) attempts: u32,
     pub(super) repeats: u32,
 }
 
-/// Who waits for a request.
+/// The caller that awaits a request.
 pub(super) enum Caller {
-    /// Somebody for it alone.
+    /// A caller that awaits only this request.
     Alone {
         deadline: Moment,
         answer: oneshot::Sender<Done>,
-        /// Given back when the request ends.
+        /// Released when the request finishes.
         _places: Places,
     },
-    /// Whoever waits for those that begin with this ticket.
+    /// The caller of the batch that begins with this ticket.
     Together(Ticket),
 }
 
@@ -143,7 +143,8 @@ impl Pending {
         }
     }
 
-    /// One of the commands that begin with that ticket, with its place in our session if it has one already.
+    /// Creates a command of the batch that begins with ticket `first`. `slot` is its sequence number, if it already has
+    /// one.
     pub(super) fn one_of(first: Ticket, slot: Option<Slot>) -> Self {
         Pending {
             slot,
@@ -170,7 +171,7 @@ impl Pending {
         }
     }
 
-    /// Whether sending it again can do no harm when an earlier attempt may have been applied.
+    /// Returns whether the request is safe to retry even if an earlier attempt was applied.
     pub(super) fn is_repeatable(&self) -> bool {
         match (self.kind, self.frame.as_deref()) {
             (Kind::SessionForCaller | Kind::SessionForUs | Kind::Own | Kind::Read, _) => true,
@@ -181,7 +182,8 @@ impl Pending {
         }
     }
 
-    /// Whether it may have taken effect, as far as is known now. A session that nobody uses is no effect.
+    /// Returns whether the request may have taken effect. Opening a session that is never used does not count as an
+    /// effect.
     pub(super) fn is_in_doubt(&self) -> bool {
         match self.kind {
             Kind::Own | Kind::Forwarded => self.doubt || self.on.is_some(),

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::limits;
 use crate::wire::frames::Claim;
 
-/// The sessions of one client: the one that new requests use, and older ones whose requests are not finished.
+/// The sessions of one client: the current one for new requests, and older ones that still have unfinished requests.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     current: Option<u64>,
@@ -22,7 +22,7 @@ impl Session {
     }
 }
 
-/// A place in a session, kept through all repeats of a request.
+/// A session and a sequence number. A request retains them across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) session: u64,
@@ -42,7 +42,7 @@ impl Sessions {
         self.current.is_some()
     }
 
-    /// The cluster no longer knows the session: new requests need another.
+    /// Records that the session has expired, so that new requests need another.
     pub(super) fn expired(&mut self, id: u64) {
         if self.current == Some(id) {
             self.current = None;
@@ -50,7 +50,8 @@ impl Sessions {
         self.forget_if_done(id);
     }
 
-    /// The next place, unless there is no session or the sequences would lie too far apart.
+    /// Allocates the next sequence number. Returns `None` if no session is open, or if the number would be too far
+    /// ahead of the oldest unfinished one.
     pub(super) fn take(&mut self) -> Option<Slot> {
         let id = self.current?;
         let session = self.open.get_mut(&id)?;
@@ -63,7 +64,8 @@ impl Sessions {
         Some(Slot { session: id, sequence })
     }
 
-    /// The claim to send now: everything below the lowest unfinished sequence is settled.
+    /// Returns the idempotency key for the next attempt. It marks all sequence numbers below the lowest unfinished one
+    /// as settled.
     pub(super) fn claim(&self, slot: Slot) -> Claim {
         let settled = self.open.get(&slot.session).map_or(slot.sequence, Session::settled);
         Claim {
@@ -73,7 +75,7 @@ impl Sessions {
         }
     }
 
-    /// Nobody will ask for the place again.
+    /// Releases a sequence number whose request will not be retried.
     pub(super) fn finished(&mut self, slot: Slot) {
         if let Some(session) = self.open.get_mut(&slot.session) {
             session.unfinished.remove(&slot.sequence);

@@ -1,5 +1,5 @@
-//! Commands whose caller waits for all of them at once: one deadline, one wake-up. To the cluster each is a request of its
-//! own, with a ticket and a place in the session of its own, and is repeated by itself.
+//! Batches of commands that a caller awaits as a whole, with one deadline and one wakeup. The cluster sees separate
+//! requests: each command has its own ticket and sequence number, and is retried independently.
 
 use environment::Moment;
 use environment::channel::oneshot;
@@ -9,20 +9,20 @@ use crate::places::Places;
 use crate::wire::frames::{Claim, SubmitRef};
 use crate::{Command, Error};
 
-/// Commands on their way to the driver, at least one.
+/// A non-empty batch, as a caller sends it to the driver.
 pub(crate) struct NewTogether {
     pub(crate) application: String,
     pub(crate) commands: Vec<Command>,
     pub(crate) deadline: Moment,
-    /// As many places as there are commands.
+    /// One permit per command.
     pub(crate) places: Places,
     pub(crate) answer: oneshot::Sender<Vec<Ended>>,
 }
 
-/// How one of them ended; none: nobody said.
+/// The outcome of one command of a batch. `None` if no outcome was reported.
 pub(crate) type Ended = Option<Result<Answer, Error>>;
 
-/// Commands of one caller, of which some are not finished. Their tickets are consecutive.
+/// A batch with unfinished commands. Invariant: its commands have consecutive tickets, starting at `first`.
 pub(super) struct Together {
     request: NewTogether,
     first: Ticket,
@@ -49,7 +49,7 @@ impl Together {
         self.first..self.first + self.ended.len() as u64
     }
 
-    /// The command that has this ticket, to be sent with that claim.
+    /// Returns the request for the command with this ticket, using the given idempotency key.
     pub(super) fn submit(&self, ticket: Ticket, claim: Option<Claim>) -> Option<SubmitRef<'_>> {
         let command = self.request.commands.get(self.position(ticket)?)?;
         Some(SubmitRef {
@@ -61,7 +61,7 @@ impl Together {
         })
     }
 
-    /// Notes how one of them ended; true when it was the last.
+    /// Records the result of one command. Returns `true` if the whole batch has finished.
     pub(super) fn finish(&mut self, ticket: Ticket, result: Result<Answer, Error>) -> bool {
         let place = self.position(ticket).and_then(|at| self.ended.get_mut(at));
         if let Some(place @ None) = place {
@@ -71,11 +71,11 @@ impl Together {
         self.unfinished == 0
     }
 
-    /// Wakes the caller, and gives the places among the requests in flight back.
+    /// Releases the batch's permits and wakes the caller.
     pub(super) fn tell(self) {
         let NewTogether { places, answer, .. } = self.request;
         drop(places);
-        // A caller that no longer waits wants no answer.
+        // The caller may have dropped its future.
         let _ = answer.send(self.ended);
     }
 

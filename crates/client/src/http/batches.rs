@@ -5,7 +5,7 @@ use hyper::body::Incoming;
 use crate::Error;
 use crate::wire::{RecordBatch, whole_bytes};
 
-/// An answer as it comes, batch by batch.
+/// A response body that is streamed as record batches.
 #[derive(Debug)]
 pub(crate) struct Batches {
     address: String,
@@ -22,17 +22,17 @@ impl Batches {
         }
     }
 
-    /// Who answers.
+    /// Returns the address of the responding node.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The next batch, or none when the answer has ended. One without events shows that the server is there. May be
-    /// dropped while it waits without losing anything.
+    /// Returns the next batch, or `None` at the end of the response. A batch without events is a heartbeat. This method
+    /// is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when the connection broke, also within a batch; [`Error::Unreadable`] when what comes is no
-    /// batch.
+    /// Returns [`Error::Unavailable`] if the connection fails or ends within a batch, and [`Error::Unreadable`] if the
+    /// data is not a valid batch.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>, Error> {
         loop {
             if let Some(batch) = self.take_batch()? {

@@ -10,16 +10,16 @@ use hyper_util::rt::TokioIo;
 use super::HttpRequest;
 use crate::limits;
 
-/// An exchange without an answer.
+/// The error of a request that got no response.
 pub(super) struct Failed {
     /// Whether the request may have been received.
     pub(super) sent: bool,
-    /// Whether the time ran out, so that the cause is not known.
+    /// Whether the request timed out, in which case the cause is unknown.
     pub(super) is_late: bool,
     pub(super) reason: String,
 }
 
-/// One request to one address on a connection of its own, up to the head of the answer.
+/// Sends one request to one address on a new connection, and waits for the response headers.
 pub(super) async fn exchange(
     environment: &Environment,
     name: &str,
@@ -51,12 +51,13 @@ pub(super) async fn exchange(
     };
     let (end, ended) = oneshot::channel();
     environment.spawn("client-http", async move {
-        // Mostly nobody listens: a body that is dropped early ends in an error too.
+        // The receiver is usually gone. Dropping a body early also causes an error here, which is harmless.
         let _ = end.send(connection.await);
     });
     let answered = async {
         match sender.send_request(prepared).await {
-            // The connection failed before it took the request, and alone knows why: a certificate was refused, for one.
+            // The connection failed before it accepted the request. Only the connection task has the cause, such as a
+            // rejected certificate.
             Err(error) if error.is_canceled() => Err(ended.await.ok().and_then(Result::err).unwrap_or(error)),
             answered => answered,
         }
@@ -97,7 +98,7 @@ fn prepare(
         .map_err(|error| error.to_string())
 }
 
-/// Hyper's errors say little without what caused them, and one of them may be the cause of another.
+/// Formats an error with all its sources. Hyper's errors are uninformative without them, and can be nested.
 fn describe(error: &hyper::Error) -> String {
     let first: &dyn Error = error;
     let causes = std::iter::successors(Some(first), |&error| error.source());

@@ -4,13 +4,13 @@ use hyper::body::Incoming;
 
 use crate::{Error, limits};
 
-/// An answer as it comes, line by line.
+/// A response body that is streamed line by line.
 #[derive(Debug)]
 pub struct Lines {
     address: String,
     body: Incoming,
     buffer: BytesMut,
-    /// Bytes of the buffer in which no line end was found.
+    /// The number of leading bytes of the buffer that are known to contain no newline.
     searched: usize,
     ended: bool,
 }
@@ -26,17 +26,17 @@ impl Lines {
         }
     }
 
-    /// Who answers.
+    /// Returns the address of the responding node.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The next line without its end, or none when the answer has ended. Empty lines, by which a server shows that it
-    /// is there, are left out. May be dropped while it waits without losing anything.
+    /// Returns the next line without its terminator, or `None` at the end of the response. Empty lines are heartbeats,
+    /// and are skipped. This method is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when the connection broke, [`Error::Unreadable`] when a line is longer than a line may be.
+    /// Returns [`Error::Unavailable`] if the connection fails, and [`Error::Unreadable`] if a line is too long.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             match self.next_or_empty().await? {
@@ -46,7 +46,7 @@ impl Lines {
         }
     }
 
-    /// As [`Lines::next`], with the empty lines.
+    /// Like [`Lines::next`], but also returns empty lines.
     pub(crate) async fn next_or_empty(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             if let Some(line) = self.take_line() {

@@ -1,4 +1,5 @@
-//! HTTP/1.1 over the environment's sockets: a list of addresses, fail-over between them, one connection a request.
+//! An HTTP/1.1 client on the environment's sockets. It fails over between a list of addresses, and uses one connection
+//! per request.
 
 mod batches;
 mod exchange;
@@ -28,28 +29,28 @@ pub use request::escape;
 pub(crate) use request::query_string;
 pub use request::{HttpRequest, Repeat};
 
-/// An HTTP client of one cluster. Cloning shares what it knows of the addresses.
+/// An HTTP client for one cluster. Clones share the known addresses and their state.
 #[derive(Clone)]
 pub struct Http {
     environment: Environment,
     options: Options,
     addresses: Arc<Mutex<Addresses>>,
-    /// Only the addresses that were given are asked.
+    /// Whether requests go only to the configured addresses.
     pinned: bool,
-    /// Their cluster answers itself, whoever has taken over from it.
+    /// Whether the configured cluster must handle requests itself, even if another cluster has taken over from it.
     here: bool,
 }
 
-/// An answer, read whole.
+/// A response whose body has been read completely.
 #[derive(Debug, Clone)]
 pub struct HttpResponse {
-    /// Who gave it.
+    /// The address of the node that responded.
     pub address: String,
-    /// The status.
+    /// The HTTP status code.
     pub status: u16,
-    /// The headers.
+    /// The response headers.
     pub headers: HeaderMap,
-    /// The body.
+    /// The response body.
     pub body: Bytes,
 }
 
@@ -62,37 +63,37 @@ impl std::fmt::Debug for Http {
     }
 }
 
-/// An answer that has begun.
+/// A response whose headers have been received.
 #[derive(Debug)]
 pub enum Begun {
-    /// With a 2xx: its body is still to come.
+    /// A 2xx response, whose body is streamed.
     Lines(Lines),
-    /// With any other status, read whole.
+    /// A response with any other status, whose body has been read completely.
     Whole(HttpResponse),
 }
 
-/// An answer with a 2xx.
+/// A 2xx response.
 enum Answer {
     Whole(HttpResponse),
-    /// Its body is still to come.
+    /// The node's address, and a response whose body has not been read yet.
     Begun(String, hyper::Response<Incoming>),
 }
 
-/// How far one attempt came.
+/// The result of one attempt.
 enum Attempt {
     Done(Answer),
-    /// Not the last word: another is worth making.
+    /// The attempt failed, and a retry may succeed.
     Again(Error),
-    /// The same, where its time ran out: it does not know the cause.
+    /// The attempt timed out, so the cause is unknown. A retry may succeed.
     Late(String),
     Final(Error),
 }
 
 impl Http {
-    /// A client of the cluster at those addresses.
+    /// Creates a client for the cluster at the addresses in `options`.
     ///
     /// # Errors
-    /// [`Error::Invalid`], as [`Options::check`].
+    /// Returns [`Error::Invalid`] if [`Options::check`] fails.
     pub fn new(environment: Environment, options: Options) -> Result<Http, Error> {
         options.check()?;
         let addresses = Arc::new(Mutex::new(Addresses::new(&options.addresses)));
@@ -105,10 +106,10 @@ impl Http {
         })
     }
 
-    /// The same, but asking that one address only.
+    /// Returns a client that sends requests only to `address`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when it is none.
+    /// Returns [`Error::Invalid`] if the address is invalid.
     pub fn at(&self, address: impl Into<String>) -> Result<Http, Error> {
         let options = Options {
             addresses: vec![address.into()],
@@ -121,7 +122,7 @@ impl Http {
         })
     }
 
-    /// The same, but asking for what that very cluster has, also where another one has taken over from it.
+    /// Returns a client whose requests are handled by this cluster, even if another cluster has taken over from it.
     #[must_use]
     pub fn here(&self) -> Http {
         Http {
@@ -130,7 +131,7 @@ impl Http {
         }
     }
 
-    /// How it reaches the cluster.
+    /// Returns the client's options.
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.options
@@ -140,18 +141,20 @@ impl Http {
         &self.environment
     }
 
-    /// Remembers where else the cluster may be asked.
+    /// Adds the members' addresses to those that the client may try. Does nothing if the client is restricted to one
+    /// address.
     pub fn learn(&self, members: &[String]) {
         if !self.pinned {
             self.addresses.lock().learn(members);
         }
     }
 
-    /// Sends a request to whoever answers, until one does with a 2xx or the deadline passes.
+    /// Sends a request, and retries it on any known node until it gets a 2xx response or the deadline passes.
     ///
     /// # Errors
-    /// [`Error::Problem`] for every other status, [`Error::Unavailable`] when surely nothing was done,
-    /// [`Error::OutcomeUnknown`] when a request that may not be repeated was left without an answer.
+    /// - [`Error::Problem`] for any other status.
+    /// - [`Error::Unavailable`] if the request is known to have had no effect.
+    /// - [`Error::OutcomeUnknown`] if a request that must not be retried got no response.
     pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
         match self.send_until_deadline(request, true).await? {
             Answer::Whole(response) => Ok(response),
@@ -162,11 +165,12 @@ impl Http {
         }
     }
 
-    /// Sends a request once, to that address, and gives the answer whatever its status. For nodes that hand requests
-    /// on.
+    /// Sends a request once to `address`, and returns the response regardless of its status. Nodes use this to forward
+    /// requests.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when it surely was not received, else [`Error::OutcomeUnknown`].
+    /// Returns [`Error::Unavailable`] if the request is known not to have been received, and [`Error::OutcomeUnknown`]
+    /// otherwise.
     pub async fn send_to(&self, address: &str, request: &HttpRequest) -> Result<HttpResponse, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
         let read = match self.exchange(address, request, deadline).await {
@@ -180,10 +184,10 @@ impl Http {
         }
     }
 
-    /// Sends a request once, to the first address that was given, for what is asked of one node alone.
+    /// Sends a request once to the first configured address. Use this for requests that concern one specific node.
     ///
     /// # Errors
-    /// [`Error::Problem`] for every status but 2xx; as [`Http::send_to`].
+    /// Returns [`Error::Problem`] for any status other than 2xx. See also [`Http::send_to`].
     pub async fn send_once(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
         let address = self.options.addresses.first().cloned().unwrap_or_default();
         let response = self.send_to(&address, request).await?;
@@ -193,10 +197,10 @@ impl Http {
         }
     }
 
-    /// As [`Http::send_to`], but gives the body of a 2xx as it comes, line by line.
+    /// Like [`Http::send_to`], but streams the body of a 2xx response line by line.
     ///
     /// # Errors
-    /// As [`Http::send_to`].
+    /// See [`Http::send_to`].
     pub async fn send_to_for_lines(&self, address: &str, request: &HttpRequest) -> Result<Begun, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
         let begun = match self.exchange(address, request, deadline).await {
@@ -213,16 +217,16 @@ impl Http {
         }
     }
 
-    /// Sends a request as [`Http::send`] does and gives its body as it comes, line by line.
+    /// Like [`Http::send`], but streams the body line by line.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn send_for_lines(&self, request: &HttpRequest) -> Result<Lines, Error> {
         let (address, response) = self.send_for_body(request).await?;
         Ok(Lines::new(address, response.into_body()))
     }
 
-    /// Sends a request as [`Http::send`] does and gives who answers, and the answer with its body still to come.
+    /// Like [`Http::send`], but returns the node's address and the response without reading its body.
     pub(crate) async fn send_for_body(
         &self,
         request: &HttpRequest,
@@ -236,10 +240,10 @@ impl Http {
         }
     }
 
-    /// Sends a request as [`Http::send`] does and gives its body, however long it takes as long as it comes.
+    /// Like [`Http::send`], but reading the body may exceed the deadline as long as data continues to arrive.
     ///
     /// # Errors
-    /// As [`Http::send`], and [`Error::Unavailable`] when it breaks off.
+    /// See [`Http::send`]. Returns [`Error::Unavailable`] if the body is interrupted.
     pub async fn send_for_bytes(&self, request: &HttpRequest) -> Result<Bytes, Error> {
         let (address, response) = self.send_for_body(request).await?;
         let broken = |why: String| Error::Unavailable(format!("{address}: in the middle of the answer: {why}"));
@@ -255,37 +259,37 @@ impl Http {
         }
     }
 
-    /// `GET` of newline-delimited records.
+    /// Sends a `GET` request for newline-delimited records.
     ///
     /// # Errors
-    /// As [`Http::send`].
+    /// See [`Http::send`].
     pub async fn lines(&self, path: &str) -> Result<Lines, Error> {
         self.send_for_lines(&HttpRequest::get(path).header("accept", "application/x-ndjson"))
             .await
     }
 
-    /// `GET` of a JSON value.
+    /// Sends a `GET` request and parses the JSON response.
     ///
     /// # Errors
-    /// As [`Http::send`], and [`Error::Unreadable`].
+    /// See [`Http::send`]. Returns [`Error::Unreadable`] if the response cannot be parsed.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         self.send(&HttpRequest::get(path)).await?.json()
     }
 
-    /// `POST` of a JSON value.
+    /// Sends a `POST` request with a JSON body, and parses the JSON response.
     ///
     /// # Errors
-    /// As [`Http::send`], and [`Error::Unreadable`].
+    /// See [`Http::send`]. Returns [`Error::Unreadable`] if the response cannot be parsed.
     pub async fn post_json<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Error> {
         let body = serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post(path, body).header("content-type", "application/json");
         self.send(&request).await?.json()
     }
 
-    /// `PUT` of bytes.
+    /// Sends a `PUT` request with a binary body, and parses the JSON response.
     ///
     /// # Errors
-    /// As [`Http::send`], and [`Error::Unreadable`].
+    /// See [`Http::send`]. Returns [`Error::Unreadable`] if the response cannot be parsed.
     pub async fn put_bytes<T: DeserializeOwned>(&self, path: &str, body: impl Into<Bytes>) -> Result<T, Error> {
         let request = HttpRequest::put(path, body).header("content-type", "application/octet-stream");
         self.send(&request).await?.json()
@@ -329,7 +333,8 @@ impl Http {
             }
             Repeat::Freely | Repeat::IfNotDone => deadline,
         };
-        // Sent to a node that hangs, what must not be done twice could not be sent to another any more.
+        // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
+        // another node.
         if is_doubtful
             && request.repeat == Repeat::IfNotDone
             && let Err(failed) = self.look(&address).await
@@ -357,17 +362,17 @@ impl Http {
         };
         let mut addresses = self.addresses.lock();
         addresses.served(&address);
-        // The next request goes where this one was served.
+        // Send the next request to the node that served this one.
         addresses.follow(&address, clock.now());
         Attempt::Done(answer)
     }
 
-    /// Whether anybody answers there at all.
+    /// Checks that the node at `address` responds at all.
     async fn look(&self, address: &str) -> Result<(), Failed> {
         let until = self.environment.clock.now() + limits::CONNECT;
         match self.exchange(address, &HttpRequest::get("/healthz"), until).await {
             Ok(_) => Ok(()),
-            // What was to be sent was not.
+            // Only the probe was sent, not the caller's request.
             Err(failed) => Err(Failed { sent: false, ..failed }),
         }
     }
@@ -409,7 +414,7 @@ impl Http {
         }
     }
 
-    /// Whether a problem is the last word.
+    /// Decides whether a request that failed with `problem` should be retried.
     fn judge(&self, request: &HttpRequest, address: &str, problem: Problem) -> Attempt {
         let now = self.environment.clock.now();
         let mut addresses = self.addresses.lock();
@@ -446,10 +451,10 @@ impl Http {
 }
 
 impl HttpResponse {
-    /// The body as JSON.
+    /// Parses the body as JSON.
     ///
     /// # Errors
-    /// [`Error::Unreadable`].
+    /// Returns [`Error::Unreadable`] if the body cannot be parsed.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body).map_err(|error| Error::Unreadable {
             address: self.address.clone(),
@@ -458,7 +463,8 @@ impl HttpResponse {
     }
 }
 
-/// The problem that an answer carries; one that says as much as is known if it carries none.
+/// Parses the problem in an error response. If the body is not a problem, builds one from the status and the start of
+/// the body.
 fn read_problem(response: &HttpResponse) -> Problem {
     serde_json::from_slice(&response.body).unwrap_or_else(|_| {
         let text = String::from_utf8_lossy(&response.body);

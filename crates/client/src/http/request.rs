@@ -1,32 +1,32 @@
 use bytes::Bytes;
 use hyper::Method;
 
-/// Whether a request may be sent again when it was left without an answer.
+/// The retry policy for a request that got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repeat {
-    /// It reads, or doing it twice is the same as once.
+    /// The request is a read or is idempotent, so it can always be retried.
     Freely,
-    /// Only when surely nothing was done.
+    /// The request is retried only if it is known to have had no effect.
     IfNotDone,
 }
 
-/// A request of the HTTP API.
+/// A request to the HTTP API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpRequest {
-    /// The method.
+    /// The HTTP method.
     pub method: Method,
-    /// Path and query string, escaped.
+    /// The percent-encoded path and query string.
     pub path: String,
-    /// Headers, without Host, User-Agent and Content-Length.
+    /// The headers, excluding `Host`, `User-Agent` and `Content-Length`.
     pub headers: Vec<(String, String)>,
-    /// The body.
+    /// The request body.
     pub body: Bytes,
-    /// Whether it may be sent again.
+    /// The retry policy.
     pub repeat: Repeat,
 }
 
 impl HttpRequest {
-    /// A `GET`.
+    /// Creates a `GET` request, which may be retried.
     pub fn get(path: impl Into<String>) -> Self {
         HttpRequest {
             method: Method::GET,
@@ -37,7 +37,7 @@ impl HttpRequest {
         }
     }
 
-    /// A `POST`, not to be repeated.
+    /// Creates a `POST` request, which is not retried once it may have taken effect.
     pub fn post(path: impl Into<String>, body: impl Into<Bytes>) -> Self {
         HttpRequest {
             method: Method::POST,
@@ -47,7 +47,7 @@ impl HttpRequest {
         }
     }
 
-    /// A `PUT`, which may be repeated.
+    /// Creates a `PUT` request, which may be retried.
     pub fn put(path: impl Into<String>, body: impl Into<Bytes>) -> Self {
         HttpRequest {
             method: Method::PUT,
@@ -56,7 +56,7 @@ impl HttpRequest {
         }
     }
 
-    /// A `DELETE`, not to be repeated.
+    /// Creates a `DELETE` request, which is not retried once it may have taken effect.
     pub fn delete(path: impl Into<String>) -> Self {
         HttpRequest {
             method: Method::DELETE,
@@ -65,27 +65,28 @@ impl HttpRequest {
         }
     }
 
-    /// With one more header.
+    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.headers.push((name.into(), value.into()));
         self
     }
 
-    /// With another rule for repeating.
+    /// Sets the retry policy.
     #[must_use]
     pub fn repeat(mut self, repeat: Repeat) -> Self {
         self.repeat = repeat;
         self
     }
 
-    /// Whether it is soon answered by any node that can answer at all, unlike a module that goes into the log.
+    /// Returns whether any healthy node should respond quickly. This excludes `PUT`, which can write a whole module to
+    /// the log.
     pub(super) fn is_read(&self) -> bool {
         self.repeat == Repeat::Freely && self.method != Method::PUT
     }
 }
 
-/// Bytes as one segment of a path or one value of a query string (RFC 3986, section 2).
+/// Percent-encodes bytes for use as one path segment or one query value (RFC 3986, section 2).
 #[must_use]
 pub fn escape(bytes: impl AsRef<[u8]>) -> String {
     let bytes = bytes.as_ref();
@@ -99,7 +100,7 @@ pub fn escape(bytes: impl AsRef<[u8]>) -> String {
     out
 }
 
-/// A query string with its question mark, or nothing.
+/// Builds a query string, including its `?`, from the pairs that have a value. Returns an empty string if none has.
 pub(crate) fn query_string(pairs: &[(&str, Option<String>)]) -> String {
     let mut out = String::new();
     for (name, value) in pairs {

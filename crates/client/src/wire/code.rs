@@ -4,75 +4,75 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What a client may do after an error.
+/// The retry rule of an error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retry {
-    /// The same request gives the same answer: repeating is of no use.
+    /// Do not retry: the same request fails in the same way.
     No,
-    /// Nothing was done: repeat at once at another node (the leader, if named).
+    /// The request had no effect. Retry immediately on another node, preferably the leader if the error names it.
     Elsewhere,
-    /// Nothing was done: repeat after a pause.
+    /// The request had no effect. Retry after a delay.
     Later,
-    /// It may have been done: repeat only what reads, or what carries the same session and sequence.
+    /// The request may have taken effect. Retry only a read, or a command with the same session and sequence number.
     SameClaim,
 }
 
 macro_rules! codes {
     ($($(#[doc = $doc:literal])+ $variant:ident = $number:literal, $name:literal, $status:literal, $retry:ident, $title:literal;)*) => {
-        /// Every error of the public API, with its number (frames) and its stable name (JSON). Numbers and names are
-        /// never used again for something else. Numbers 1 to 99 are the failures of a command as they stand in the log.
+        /// An error code of the public API. It has a number for the binary protocol and a stable name for JSON, and
+        /// neither is ever reused. Numbers 1 to 99 are command failures, as they are recorded in the log.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Code {
             $($(#[doc = $doc])+ $variant,)*
         }
 
         impl Code {
-            /// All of them, by number.
+            /// All error codes.
             pub const ALL: &'static [Code] = &[$(Code::$variant),*];
 
-            /// The number in frames.
+            /// Returns the code's number in the binary protocol.
             #[must_use]
             pub fn number(self) -> u16 {
                 match self { $(Code::$variant => $number,)* }
             }
 
-            /// The stable name in JSON.
+            /// Returns the code's stable name in JSON.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Code::$variant => $name,)* }
             }
 
-            /// The status of an HTTP answer with this code.
+            /// Returns the status of an HTTP response with this code.
             #[must_use]
             pub fn http_status(self) -> u16 {
                 match self { $(Code::$variant => $status,)* }
             }
 
-            /// A short text for people, the same for every occurrence.
+            /// Returns a short human-readable summary, which is the same for every occurrence.
             #[must_use]
             pub fn title(self) -> &'static str {
                 match self { $(Code::$variant => $title,)* }
             }
 
-            /// What it means, in a sentence or two for people.
+            /// Returns a human-readable description of one or two sentences.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $(Code::$variant => concat!($($doc),+).trim_ascii_start(),)* }
             }
 
-            /// What a client may do.
+            /// Returns the code's retry rule.
             #[must_use]
             pub fn retry(self) -> Retry {
                 match self { $(Code::$variant => Retry::$retry,)* }
             }
 
-            /// The code of that number.
+            /// Returns the code with this number.
             #[must_use]
             pub fn from_number(number: u16) -> Option<Code> {
                 match number { $($number => Some(Code::$variant),)* _ => None }
             }
 
-            /// The code of that name.
+            /// Returns the code with this name.
             #[must_use]
             pub fn from_name(name: &str) -> Option<Code> {
                 match name { $($name => Some(Code::$variant),)* _ => None }
@@ -82,149 +82,155 @@ macro_rules! codes {
 }
 
 codes! {
-    /// A code that this binary does not know. Never sent: what an unknown number or name is read as.
+    /// The error code is unknown to this binary. Servers never send this code; it represents any unknown number or
+    /// name.
     Unrecognised = 0, "unrecognised", 500, SameClaim, "The server gave an error that this client does not know";
 
-    /// No application of that name is in force: there is none, or it was removed, which the detail says.
+    /// No application with that name is active. The detail says whether it does not exist or was removed.
     UnknownApplication = 1, "unknown_application", 404, No, "No such application answers";
-    /// The version in force does not name the command.
+    /// The active version does not declare the command.
     UnknownCommand = 2, "unknown_command", 404, No, "The application has no such command";
-    /// The version in force does not take that version of the command.
+    /// The active version does not accept that version of the command.
     UnknownCommandVersion = 3, "unknown_command_version", 422, No, "The application does not take that version of the command";
-    /// The application trapped; nothing was changed.
+    /// The application trapped. Nothing was changed.
     ApplicationTrapped = 4, "application_trapped", 422, No, "The application trapped";
-    /// The application used up its fuel; nothing was changed.
+    /// The application ran out of fuel. Nothing was changed.
     FuelExhausted = 5, "fuel_exhausted", 422, No, "The application used up its fuel";
-    /// The application's calls went too deep; nothing was changed.
+    /// The application exceeded the call depth limit. Nothing was changed.
     DepthExhausted = 6, "depth_exhausted", 422, No, "The application's calls went too deep";
-    /// The application asked the host for what it may not; nothing was changed.
+    /// The application made an invalid host call. Nothing was changed.
     ApplicationMisuse = 7, "application_misuse", 422, No, "The application asked for what it may not";
-    /// Writes, events or reply past their limits; nothing was changed.
+    /// The command's writes, events or reply exceeded a limit. Nothing was changed.
     EffectsTooLarge = 8, "effects_too_large", 422, No, "The command's effects are too large";
-    /// A document could not be brought into the shape that was asked for; nothing was changed.
+    /// A document could not be converted to the requested shape. Nothing was changed.
     MigrationFailed = 9, "migration_failed", 422, No, "A document could not be converted";
-    /// The program failed at the command's entry, and the operators had it passed by; nothing was changed.
+    /// The command's log entry failed to apply, and an operator skipped it. Nothing was changed.
     EntrySkipped = 10, "entry_skipped", 422, No, "The command was passed by";
-    /// The program that brings the command into a version that is taken failed on its payload; nothing was changed.
+    /// The upcast that converts the command to an accepted version failed on its payload. Nothing was changed.
     CastFailed = 11, "cast_failed", 422, No, "The command could not be brought into a version that is taken";
-    /// The session has answered another command under that sequence; this one was not applied.
+    /// The session has already used that sequence number for a different command. This command was not applied.
     SequenceReused = 12, "sequence_reused", 409, No, "The sequence was used for another command";
-    /// The application comes here from another cluster, which serves it until this one takes over; nothing was changed.
+    /// The application is being migrated from another cluster, which serves it until this cluster takes over. Nothing
+    /// was changed.
     ServedElsewhere = 13, "served_elsewhere", 409, No, "Another cluster serves the application";
 
-    /// Whoever asks has no right to it; nothing was changed.
+    /// The caller does not have the required permission. Nothing was changed.
     PermissionDenied = 14, "permission_denied", 403, No, "There is no right to this";
 
-    /// This node does not lead; nothing was done. Names the leader.
+    /// This node is not the leader. The request had no effect, and the error names the leader.
     NotLeader = 100, "not_leader", 421, Elsewhere, "This node does not lead the cluster";
-    /// No leader is known; nothing was done.
+    /// No leader is known. The request had no effect.
     NoLeader = 101, "no_leader", 503, Later, "No leader is known";
-    /// It may have been applied, or may still be.
+    /// The request may have been applied, or may still be.
     OutcomeUnknown = 102, "outcome_unknown", 504, SameClaim, "The outcome is unknown";
-    /// The session is unknown or has forgotten the sequence: not applied now, and whether before cannot be known.
+    /// The session is unknown, or no longer has the result for that sequence number. This attempt was not applied, but
+    /// an earlier one may have been.
     SessionExpired = 103, "session_expired", 410, No, "The session has expired, the outcome is unknown";
-    /// Too much is waiting; nothing was done.
+    /// The node has too many pending requests. The request had no effect.
     Overloaded = 104, "overloaded", 503, Later, "The node has too much waiting";
-    /// Past a limit; nothing was done.
+    /// The request exceeds a limit. It had no effect.
     TooLarge = 105, "too_large", 413, No, "The request is past a limit";
-    /// The request could not be read; nothing was done.
+    /// The request could not be parsed. It had no effect.
     Malformed = 106, "malformed", 400, No, "The request could not be read";
-    /// The node is stopping or cannot serve; nothing was done.
+    /// The node is shutting down or cannot serve. The request had no effect.
     Unavailable = 107, "unavailable", 503, Elsewhere, "The node cannot serve now";
-    /// No leader could confirm that a read is fresh.
+    /// No leader could confirm that the read is up to date.
     ReadUnconfirmed = 108, "read_unconfirmed", 503, Later, "The read could not be confirmed as fresh";
-    /// No version of the protocol or API that both ends speak; nothing was done.
+    /// The client and the server have no protocol or API version in common. The request had no effect.
     VersionUnsupported = 109, "version_unsupported", 400, No, "There is no version that both ends speak";
-    /// The node belongs to another cluster than the one asked for; nothing was done.
+    /// The node belongs to a different cluster than the requested one. The request had no effect.
     WrongCluster = 110, "wrong_cluster", 409, No, "The node belongs to another cluster";
-    /// A defect of the server.
+    /// The server encountered an internal error, which is a bug.
     Internal = 111, "internal", 500, SameClaim, "The server failed";
-    /// No answer within the limit.
+    /// The request did not complete within its time limit.
     Timeout = 112, "timeout", 504, SameClaim, "There was no answer in time";
-    /// No such path.
+    /// The path does not exist.
     NotFound = 113, "not_found", 404, No, "There is nothing at this path";
-    /// What lies on the node's disk is damaged: it stops serving and is rebuilt.
+    /// The data on the node's disk is damaged. The node stops serving and is rebuilt.
     DiskDamaged = 117, "disk_damaged", 500, No, "The node's data is damaged";
-    /// The disk has no room; nothing was done.
+    /// The disk has no free space. The request had no effect.
     DiskFull = 116, "disk_full", 507, Later, "The disk is full";
-    /// The path does not take that method.
+    /// The path does not support that method.
     MethodNotAllowed = 114, "method_not_allowed", 405, No, "The path does not take this method";
-    /// The body's content type is not one that the path takes; nothing was done.
+    /// The path does not accept the body's content type. The request had no effect.
     UnsupportedMediaType = 115, "unsupported_media_type", 415, No, "The path does not take this content type";
 
-    /// A page of another site asked for it, through the browser of somebody who reaches this node; nothing was done.
+    /// A web page from another site sent the request through the browser of a user who can reach this node. The request
+    /// had no effect.
     ForeignSite = 118, "foreign_site", 403, No, "Another site's page asked for this";
-    /// Over loopback, the node was asked under a name that is not known to be its own; nothing was done.
+    /// The request arrived over loopback with a host name that the node does not recognize as its own. The request had
+    /// no effect.
     UnknownHost = 119, "unknown_host", 403, No, "The node does not know itself under this name";
 
-    /// No credentials were shown that are taken here, and this takes some; nothing was done.
+    /// The request requires credentials, and no valid ones were presented. It had no effect.
     Unauthenticated = 120, "unauthenticated", 401, No, "Credentials are needed";
 
-    /// The version in force keeps no such table.
+    /// The active version has no such table.
     UnknownTable = 200, "unknown_table", 404, No, "The application keeps no such table";
-    /// The table has no such index in the version in force.
+    /// The table has no such index in the active version.
     UnknownIndex = 224, "unknown_index", 404, No, "The table has no such index";
-    /// The table's changes are not kept: its feed is off.
+    /// The table's feed is disabled, so its changes are not recorded.
     FeedOff = 225, "feed_off", 409, No, "The table's feed is off";
-    /// Changes of the table that were asked for are not kept any more, or never were.
+    /// The requested changes of the table are no longer retained, or were never recorded.
     ChangesGone = 226, "changes_gone", 410, No, "The changes are gone";
-    /// No such stream.
+    /// The stream does not exist.
     UnknownStream = 201, "unknown_stream", 404, No, "There is no such stream";
-    /// The version in force has no such query.
+    /// The active version has no such query.
     UnknownQuery = 202, "unknown_query", 404, No, "The application has no such query";
-    /// No such change.
+    /// The change does not exist.
     UnknownChange = 203, "unknown_change", 404, No, "There is no such change";
-    /// The table has no row under that key.
+    /// The table has no row with that key.
     RowNotFound = 204, "row_not_found", 404, No, "The table has no such row";
-    /// The document is not in the state that was named, or there is one where there was to be none; nothing was done.
+    /// The document does not match the precondition, or exists although the request required that it does not. The
+    /// request had no effect.
     PreconditionFailed = 227, "precondition_failed", 412, No, "The document is in another state";
-    /// The document is not what its collection takes; nothing was done.
+    /// The document violates the collection's rules. The request had no effect.
     DocumentInvalid = 228, "document_invalid", 422, No, "The collection does not take this document";
-    /// Another document has the same values, where no two may; nothing was done.
+    /// Another document has the same values in a unique index. The request had no effect.
     DocumentDuplicate = 229, "document_duplicate", 409, No, "Another document has the same values";
-    /// The stream has no consumer of that name.
+    /// The stream has no consumer with that name.
     UnknownConsumer = 210, "unknown_consumer", 404, No, "The stream has no such consumer";
-    /// The consumer does not stand where it was expected: somebody else moved it.
+    /// The consumer is not at the expected position, because another client has moved it.
     ConsumerMoved = 211, "consumer_moved", 409, No, "Somebody else has moved the consumer";
-    /// The commit would bring the consumer back, and did not ask for that.
+    /// The commit would move the consumer backward, but did not request a reset.
     ConsumerGoesBack = 212, "consumer_goes_back", 409, No, "The consumer would go back";
-    /// The cluster keeps no more consumers.
+    /// The cluster has reached its limit on consumers.
     TooManyConsumers = 213, "too_many_consumers", 409, No, "The cluster keeps no more consumers";
-    /// Not a consumer's name.
+    /// The consumer name is invalid.
     ConsumerInvalid = 214, "consumer_invalid", 422, No, "That cannot name a consumer";
-    /// The offset lies beyond the stream's end.
+    /// The offset is beyond the end of the stream.
     OffsetPastEnd = 215, "offset_past_end", 422, No, "The offset lies beyond the stream's end";
-    /// The events are removed. Names the first that is there.
+    /// The events have been trimmed. The error includes the first retained offset.
     EventsTrimmed = 216, "events_trimmed", 410, No, "The events are removed from the stream";
 
-    /// No such snapshot at this node, or no such file in it.
+    /// The node has no such snapshot, or the snapshot has no such file.
     UnknownSnapshot = 205, "unknown_snapshot", 404, No, "There is no such snapshot";
-    /// Somebody else is copying the node's log: a node gives one copy at a time.
+    /// Another client is copying the node's log. A node serves one copy at a time.
     CopyUnderWay = 220, "copy_under_way", 503, Later, "Another copy of the node's log is under way";
-    /// The copy has ended, or was not asked for anything for too long, or the node was started again.
+    /// The copy has ended or timed out, or the node has restarted.
     UnknownCopy = 221, "unknown_copy", 404, No, "No such copy is under way at this node";
     /// The entry is no longer in the node's log.
     EntriesPurged = 222, "entries_purged", 410, No, "The entries are purged from the node's log";
 
-    /// No program brings the stream's events into that version, or one that does fails on this event.
+    /// No downcast converts the stream's events to that version, or the downcast failed on this event.
     EventVersionUnserved = 223, "event_version_unserved", 409, No, "The event cannot be given in that version";
 
-    /// The module is not one that can run here.
+    /// The module is invalid, or cannot run on this cluster.
     ModuleInvalid = 300, "module_invalid", 422, No, "The module cannot be run";
-    /// The bytes do not give the digest they were announced under.
+    /// The uploaded bytes do not match the declared digest.
     ModuleDigestMismatch = 301, "module_digest_mismatch", 422, No, "The module's bytes do not have that digest";
-    /// Not all of the module has arrived.
+    /// The module has not been uploaded completely.
     ModuleIncomplete = 302, "module_incomplete", 409, No, "The module has not arrived in full";
-    /// The manifest contradicts itself or cannot be read.
+    /// The manifest is inconsistent or cannot be parsed.
     ManifestInvalid = 303, "manifest_invalid", 422, No, "The manifest is refused";
-    /// The change, or the step of it, may not be taken; the detail says why.
+    /// The change, or the requested step of it, is not allowed. The detail gives the reason.
     ChangeRefused = 304, "change_refused", 409, No, "The change is refused";
-    /// The entry cannot be skipped; nothing was done.
+    /// The entry cannot be skipped. The request had no effect.
     SkipRefused = 305, "skip_refused", 409, No, "The entry is not skipped";
 }
 
 impl Retry {
-    /// The name in the API.
+    /// Returns the rule's name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -237,19 +243,20 @@ impl Retry {
 }
 
 impl Code {
-    /// Where a node explains it: the `type` of a problem, relative to the node that answered.
+    /// Returns the path at which a node documents the code. It is the `type` of a problem, relative to the responding
+    /// node.
     #[must_use]
     pub fn path(self) -> String {
         format!("/v1/errors/{}", self.name())
     }
 
-    /// Whether the request may have taken effect all the same.
+    /// Returns whether the request may have taken effect despite the error.
     #[must_use]
     pub fn outcome_unknown(self) -> bool {
         self.retry() == Retry::SameClaim || self == Code::SessionExpired
     }
 
-    /// The code of that name, or [`Code::Unrecognised`].
+    /// Returns the code with this name, or [`Code::Unrecognised`].
     #[must_use]
     pub fn from_name_or_unrecognised(name: &str) -> Code {
         Code::from_name(name).unwrap_or(Code::Unrecognised)
@@ -292,7 +299,7 @@ mod tests {
         }
     }
 
-    /// What was once released stays: a line may be added here, and none changed.
+    /// Released codes are stable: lines may be added to the expected file, but never changed.
     #[test]
     fn numbers_are_kept_for_ever() {
         let lines: Vec<String> = Code::ALL

@@ -1,8 +1,9 @@
-//! The public API as bytes: JSON bodies ([`v1`], re-exported here), problems, and the framed protocol ([`frames`]).
+//! The wire formats of the public API: JSON bodies ([`v1`], re-exported here), problems, and the binary client protocol
+//! ([`frames`]).
 //!
-//! These types belong to the API and to nothing else: servers convert their own types into them, and what they look
-//! like as bytes is kept for as long as their version is served. Whoever reads an answer ignores fields it does not
-//! know; whoever is asked refuses them where guessing could do harm (manifests, plans).
+//! These types are used only for the API. Servers convert their internal types to them, and their encoding stays stable
+//! for as long as their API version is supported. Clients ignore unknown fields in responses. Servers reject unknown
+//! fields in requests where ignoring them could do harm, such as manifests and plans.
 
 mod code;
 pub mod frames;

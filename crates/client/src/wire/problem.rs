@@ -5,30 +5,30 @@ use super::Code;
 /// The media type of a [`Problem`].
 pub const PROBLEM_MEDIA_TYPE: &str = "application/problem+json";
 
-/// An error as the body of an HTTP answer: problem details of RFC 9457, with a stable code.
+/// The body of an HTTP error response: RFC 9457 problem details with a stable error code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Problem {
-    /// Where the node that answered explains the code: `/v1/errors/{code}`.
+    /// The path at which the responding node documents the code: `/v1/errors/{code}`.
     #[serde(rename = "type", default = "about_blank")]
     pub kind: String,
-    /// The code's title.
+    /// A short summary of the error code.
     #[serde(default)]
     pub title: String,
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// For people: what, why, and what to do.
+    /// A human-readable description of the error, its cause and its remedy.
     #[serde(default)]
     pub detail: String,
-    /// What programs go by.
+    /// The machine-readable error code.
     pub code: Code,
-    /// `HOST:PORT` of the leader's HTTP, if that is where to go.
+    /// The leader's HTTP address (`HOST:PORT`), if the client should retry there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_http: Option<String>,
-    /// The entry at which a command failed, if it came that far.
+    /// The index of the log entry at which the command failed, if it reached the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// The first event that the stream still holds, where one before it was asked for.
+    /// The stream's first retained offset, if an earlier one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_offset: Option<u64>,
 }
@@ -38,7 +38,7 @@ fn about_blank() -> String {
 }
 
 impl Problem {
-    /// A problem of that code.
+    /// Creates a problem with the given code and detail.
     #[must_use]
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Problem {
@@ -53,14 +53,14 @@ impl Problem {
         }
     }
 
-    /// With the entry at which the command failed.
+    /// Sets the index of the log entry at which the command failed.
     #[must_use]
     pub fn at(mut self, index: u64) -> Self {
         self.index = Some(index);
         self
     }
 
-    /// With the leader's address.
+    /// Sets the leader's address.
     #[must_use]
     pub fn with_leader(mut self, leader_http: Option<String>) -> Self {
         self.leader_http = leader_http;

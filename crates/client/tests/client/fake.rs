@@ -1,4 +1,4 @@
-//! A server of the framed protocol whose every answer the test gives.
+//! A fake server for the binary client protocol. The test scripts every response.
 
 use std::future::Future;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use environment::{Environment, Listener, Stream};
 use futures::future::Either;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Longer than any test needs; a test that waits for what never comes fails by it.
+/// A timeout that fails a hung test. It is longer than any passing test needs.
 const TEST_MAX: Duration = Duration::from_secs(30);
 
 pub async fn within<T>(environment: &Environment, future: impl Future<Output = T>) -> T {
@@ -23,7 +23,7 @@ pub async fn within<T>(environment: &Environment, future: impl Future<Output = T
     }
 }
 
-/// Plays both sides at once, and gives what the caller got.
+/// Runs the caller and the server concurrently until both finish, and returns the caller's result.
 pub async fn play<T>(
     environment: &Environment,
     caller: impl Future<Output = T>,
@@ -32,7 +32,7 @@ pub async fn play<T>(
     within(environment, futures::future::join(caller, server)).await.0
 }
 
-/// Plays a server that never comes to its end while the caller is not at its own.
+/// Runs the caller concurrently with a server that never finishes, and returns the caller's result.
 pub async fn play_until<T>(
     environment: &Environment,
     caller: impl Future<Output = T>,
@@ -50,7 +50,7 @@ pub struct Fake {
     pub hello: HelloAnswer,
 }
 
-/// One connection.
+/// The server side of a client connection.
 pub struct Connection {
     pub stream: Box<dyn Stream>,
     buffer: BytesMut,
@@ -76,7 +76,7 @@ impl Fake {
         self.listener.local_addr().to_string()
     }
 
-    /// A connection before its first frames.
+    /// Accepts a connection without performing the handshake.
     pub async fn accept_raw(&self) -> Connection {
         let (stream, _) = self.listener.accept().await.unwrap();
         Connection {
@@ -85,7 +85,7 @@ impl Fake {
         }
     }
 
-    /// A connection after its first frames, and what the client said in its.
+    /// Accepts a connection and performs the handshake. Returns the connection and the client's `Hello`.
     pub async fn accept_hello(&self) -> (Connection, Hello) {
         let mut connection = self.accept_raw().await;
         let mut magic = [0; 8];
@@ -105,7 +105,7 @@ impl Fake {
         self.accept_hello().await.0
     }
 
-    /// A connection on which the client has opened that session.
+    /// Accepts a connection, and replies to the client's `OpenSession` request with `session`.
     pub async fn accept_session(&self, session: u64) -> Connection {
         let mut connection = self.accept().await;
         connection.open_session(session).await;
@@ -114,7 +114,7 @@ impl Fake {
 }
 
 impl Connection {
-    /// The next frame; none when the client has closed.
+    /// Returns the next frame, or `None` if the client has closed the connection.
     pub async fn receive(&mut self) -> Option<(u64, FromClient)> {
         loop {
             if let Some(raw) = decode(&mut self.buffer).unwrap() {
@@ -185,7 +185,7 @@ pub fn client_with(environment: &Environment, servers: &[&Fake], deadline: Durat
     Client::connect(environment.clone(), options).unwrap()
 }
 
-/// An address at which nobody listens.
+/// Returns a local address that has no listener.
 pub async fn deserted(environment: &Environment) -> String {
     Fake::start(environment).await.address()
 }

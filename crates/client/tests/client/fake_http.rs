@@ -1,4 +1,4 @@
-//! An HTTP server whose every answer the test gives.
+//! A fake HTTP server. The test scripts every response.
 
 use bytes::BytesMut;
 use client::{Admin, Options};
@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub struct FakeHttp(Box<dyn Listener>);
 
-/// A request that waits for its answer.
+/// A received request that is waiting for its response.
 pub struct Asked {
     pub line: String,
     pub head: String,
@@ -66,12 +66,12 @@ impl Asked {
         self.stream.write_all(text.as_bytes()).await.unwrap();
     }
 
-    /// Whether the other side still takes it.
+    /// Writes `text`, and returns false if the client has closed the connection.
     pub async fn try_write(&mut self, text: &str) -> bool {
         self.stream.write_all(text.as_bytes()).await.is_ok()
     }
 
-    /// Begins an answer of unknown length.
+    /// Starts a chunked response.
     pub async fn begin(&mut self) {
         self.write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")
             .await;
@@ -81,7 +81,7 @@ impl Asked {
         self.write(&format!("{:x}\r\n{text}\r\n", text.len())).await;
     }
 
-    /// Begins an answer with batches of events.
+    /// Starts a chunked response of record batches.
     pub async fn begin_batches(&mut self) {
         let kind = client::wire::RECORD_BATCH_MEDIA_TYPE;
         self.write(&format!(
@@ -96,7 +96,7 @@ impl Asked {
         self.write("\r\n").await;
     }
 
-    /// Ends it as it should end; without this it is cut.
+    /// Terminates the chunked response. Dropping the request without this call truncates the response.
     pub async fn end(mut self) {
         self.write("0\r\n\r\n").await;
     }

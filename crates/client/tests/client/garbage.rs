@@ -1,4 +1,4 @@
-//! Servers that send what is no frame: the client goes elsewhere, and never panics.
+//! Tests with servers that send invalid frames. The client must fail over to another node and never panic.
 
 use client::wire::frames::{self, FromServer};
 use environment::real::environment;
@@ -24,7 +24,7 @@ fn garbage() -> Vec<Vec<u8>> {
         frame(7, b"\x01"),
         frame(1, b""),
         frame(2, b"\x63"),
-        // A frame that is whole, for a request that was never made; then the end.
+        // A valid frame for a request that was never sent, followed by the end of the stream.
         session,
     ]
 }

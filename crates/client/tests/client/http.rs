@@ -1,4 +1,4 @@
-//! The operator's calls.
+//! Tests of the HTTP admin client.
 
 use client::limits::{HTTP_BODY_BYTES_MAX, LINE_BYTES_MAX};
 use client::wire::{Code, Consistency, PlanRequest, Problem, RowsParameters, Stage};
@@ -93,10 +93,10 @@ async fn another_address_answers_when_one_does_not() {
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&gone, &server.address()]);
     let node = async {
-        // Cut without an answer: a read is asked again.
+        // The connection closes without a response, so the client retries the read.
         drop(server.asked().await);
         server.asked().await.answer("200 OK", r#"{"index":4,"apps":[]}"#).await;
-        // The address that served is asked first from now on.
+        // The client now tries the address that last responded first.
         server.asked().await.answer("200 OK", r#"{"index":5,"apps":[]}"#).await;
     };
     let callers = async { (admin.apps().await, admin.apps().await) };
@@ -162,7 +162,7 @@ async fn what_is_not_sent_twice_is_not_sent_to_a_node_that_hangs() {
         let asked = awake.asked().await;
         assert_eq!(asked.line, "POST /v1/changes HTTP/1.1");
         asked.answer("200 OK", r#"{"change":12}"#).await;
-        // It has just answered.
+        // The node has just responded, so the client skips the health check.
         let asked = awake.asked().await;
         assert_eq!(asked.line, "POST /v1/changes HTTP/1.1");
         asked.answer("200 OK", r#"{"change":13}"#).await;
@@ -240,7 +240,7 @@ async fn a_followed_stream_goes_on_where_it_broke() {
         for offset in 7..10 {
             assert_eq!(events.next().await.unwrap().unwrap().offset, offset);
         }
-        // A gap is never handed on.
+        // A gap in the offsets is an error.
         assert!(matches!(events.next().await, Err(Error::Unreadable { .. })));
     };
     play(&environment, callers, node).await;
@@ -267,7 +267,8 @@ async fn a_stream_that_is_not_followed_ends() {
     play(&environment, callers, node).await;
 }
 
-/// Three events from offset 5 on, made by an independent program from Kafka's page of the protocol.
+/// A batch of three events that starts at offset 5. An independent program generated it from the Kafka protocol
+/// specification.
 const BATCH: &[u8] = b"\0\0\0\0\0\0\0\x05\0\0\0\x4e\0\0\0\0\x02\x66\x36\xb4\xfe\0\0\0\0\0\x02\0\0\x01\x8b\xcf\xe5\x68\0\
     \0\0\x01\x8b\xcf\xe5\x68\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\x03\x1a\0\0\0\x04\x6b\x31\x0a\x68\
     \x65\x6c\x6c\x6f\0\x0c\0\0\x02\x01\0\0\x0e\0\0\x04\0\x02\xff\0";
@@ -288,7 +289,7 @@ async fn a_stream_that_breaks_within_a_batch_goes_on_elsewhere() {
         );
         asked.begin_batches().await;
         let heartbeat = client::wire::heartbeat();
-        // Its pieces are those of the network, not of the batches.
+        // The HTTP chunk boundaries do not align with the batch boundaries.
         let sent = [&heartbeat[..], BATCH, &heartbeat, &BATCH[..70]].concat();
         for piece in sent.chunks(50) {
             asked.chunk_of(piece).await;
@@ -307,7 +308,7 @@ async fn a_stream_that_breaks_within_a_batch_goes_on_elsewhere() {
             let event = events.next().await.unwrap().unwrap();
             assert_eq!((event.offset, &event.value[..]), (offset, value));
         }
-        // What is damaged is never handed on.
+        // A corrupt batch is an error.
         assert!(matches!(events.next().await, Err(Error::Unreadable { .. })));
     };
     play(&environment, callers, node).await;
@@ -358,7 +359,7 @@ async fn a_change_is_watched_to_its_end_across_nodes() {
             .chunk(&format!("{}\n{}\n", record("preparing", 3), record("ready", 5)))
             .await;
         asked.end().await;
-        // A node that has just started, and does not know yet what was decided.
+        // Simulate a restarted node that has not applied the change yet.
         let unknown = problem(Code::UnknownChange, None);
         server
             .asked()
@@ -412,7 +413,7 @@ async fn an_answer_past_its_bytes_is_not_read_to_its_end() {
             let mut asked = server.asked().await;
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {bytes}\r\nconnection: close\r\n\r\n");
             asked.write(&head).await;
-            // The client may close in the middle.
+            // The client may close the connection before the body is complete.
             let piece = "x".repeat(1 << 20);
             let mut left = bytes;
             while left > 0 && asked.try_write(&piece[..left.min(piece.len())]).await {

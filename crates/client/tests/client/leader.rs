@@ -1,4 +1,4 @@
-//! Finding the leader, and finding it again.
+//! Tests of leader discovery and failover.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ async fn goes_where_the_first_frame_points_before_anything_is_sent() {
 async fn a_cut_connection_is_repeated_elsewhere_with_the_same_claim() {
     let environment = environment();
     let (mut first, second) = (Fake::start(&environment).await, Fake::start(&environment).await);
-    // The second address is learnt, not given.
+    // The client discovers the second address through the handshake.
     first.hello.members_http = vec![first.address(), second.address()];
     let client = client_of(&environment, &[&first]);
     let server = async {
@@ -232,7 +232,7 @@ async fn nodes_that_point_at_each_other_are_not_followed_for_ever() {
             let asked = if hop.is_multiple_of(2) { &one } else { &two };
             asked.accept().await.closed().await;
         }
-        // Past that, the node that is reached is asked, whoever it says leads.
+        // After `HOPS_MAX` redirects, the client ignores the leader hint and uses the node that it reached.
         let reached = if HOPS_MAX.is_multiple_of(2) { &one } else { &two };
         let mut connection = reached.accept_session(5).await;
         let (correlation, _) = connection.submit().await;

@@ -1,4 +1,4 @@
-//! The client against servers that each test plays by hand, on real sockets.
+//! Tests of the client against scripted servers on real sockets.
 
 mod fake;
 mod fake_http;

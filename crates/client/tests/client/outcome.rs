@@ -1,4 +1,4 @@
-//! What a caller is told when there is no reply.
+//! Tests of the errors that a caller receives when a command gets no reply.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ async fn unknown_when_it_was_sent_and_never_answered() {
     let server = async {
         let mut connection = leader.accept_session(5).await;
         let _ = connection.submit().await;
-        // Later requests say that nobody waits for this one any more.
+        // The next request marks the abandoned command as settled.
         let (correlation, next) = connection.submit().await;
         assert_eq!(next.claim.unwrap().settled, 2);
         connection.applied(correlation, 9, "").await;

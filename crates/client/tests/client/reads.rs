@@ -1,4 +1,4 @@
-//! Reads of single rows over the framed protocol.
+//! Tests of single-row reads over the binary client protocol.
 
 use client::wire::frames::{FromClient, FromServer, Get, Row};
 use client::wire::{Code, Consistency};
@@ -60,7 +60,7 @@ async fn a_read_is_asked_again_where_it_was_left_without_an_answer() {
         let mut connection = fake.accept().await;
         let (correlation, _) = asked(&mut connection).await;
         connection.error(correlation, Code::ReadUnconfirmed, None).await;
-        // It looks for a node that can, and there is but this one.
+        // The client looks for a node that can confirm the read, and reconnects to the only one that it knows.
         let mut connection = fake.accept().await;
         let (correlation, _) = asked(&mut connection).await;
         answer(&mut connection, correlation, Some("document")).await;

@@ -1,4 +1,5 @@
-//! A server that refuses after the connection is made, as one does that does not take a certificate under TLS 1.3.
+//! Tests with a server that rejects the client after the connection is established, as happens when a TLS 1.3 server
+//! rejects a client certificate.
 
 use std::io;
 use std::pin::Pin;
@@ -13,7 +14,8 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 const WHY: &str = "the server does not like this certificate";
 
-/// A network whose first connection takes what is written, and fails at the first read. No other is ever made.
+/// A network whose first connection accepts writes and fails on the first read. Later connection attempts never
+/// complete.
 #[derive(Default)]
 struct Refusing {
     has_connected: AtomicBool,
@@ -40,7 +42,7 @@ impl AsyncRead for Refusal {
     }
 }
 
-/// With one thread, the request is in its queue when the connection first reads.
+/// The runtime is single-threaded, so the request is already queued when the connection first reads.
 #[tokio::test]
 async fn a_refusal_that_comes_while_the_request_waits_says_why_whatever_times_out_later() {
     let environment = Environment {

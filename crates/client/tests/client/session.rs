@@ -1,4 +1,4 @@
-//! Sessions: in flight at once, answered in any order, expired.
+//! Tests of sessions: concurrent requests, out-of-order replies and expiry.
 
 use std::collections::BTreeSet;
 
@@ -279,7 +279,7 @@ async fn a_request_without_a_claim_is_not_sent_twice() {
     };
     let server = async {
         let mut connection = leader.accept().await;
-        // Refused before anything was done: that may be repeated.
+        // A request that was rejected without any effect is safe to retry.
         let (correlation, _) = connection.submit().await;
         connection.error(correlation, Code::Overloaded, None).await;
         let (_, again) = connection.submit().await;

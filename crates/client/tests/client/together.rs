@@ -1,4 +1,4 @@
-//! Many commands by one call: each has an outcome of its own, and is repeated by itself.
+//! Tests of batch submission. Each command has its own outcome and is retried independently.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn each_has_an_outcome_of_its_own_in_the_order_of_the_commands() {
         connection.outcome(received[1].0, Outcome::Failed(failure)).await;
         connection.error(received[2].0, Code::Malformed, None).await;
         connection.applied(received[0].0, 9, "done").await;
-        // All have ended, so that their places in the session are free.
+        // All four commands have completed, so their sequence numbers are settled.
         let (correlation, next) = connection.submit().await;
         let claim = Claim {
             session: 5,
@@ -97,7 +97,7 @@ async fn after_a_cut_only_those_without_an_answer_are_sent_again_with_their_clai
         let mut connection = leader.accept().await;
         let mut again = receive(&mut connection, 3).await;
         assert_eq!(sequences(&again), [1, 3, 4]);
-        // A node that cannot tell is asked again, about the one command.
+        // After an unknown outcome, the client retries only the affected command.
         connection.error(again[1].0, Code::OutcomeUnknown, None).await;
         again[1] = connection.submit().await;
         assert_eq!(again[1].1, received[2].1);
@@ -121,7 +121,7 @@ async fn the_deadline_leaves_what_was_answered_and_tells_the_sent_from_the_turne
         let received = receive(&mut connection, 3).await;
         connection.applied(received[0].0, 9, "").await;
         let mut turned_away = received[2].0;
-        // What is sent behind the deadline is another command.
+        // Reject retries until the deadline passes and the client sends a new command.
         loop {
             connection.error(turned_away, Code::Overloaded, None).await;
             let (correlation, submit) = connection.submit().await;
@@ -238,7 +238,7 @@ async fn all_are_unavailable_when_nothing_was_ever_sent() {
         ..Options::new([gone]).deadline(Duration::from_millis(300))
     };
     let client = Client::connect(environment.clone(), options).unwrap();
-    // Two are tried; the others wait for their places.
+    // The client attempts two commands, and the others wait for an in-flight permit.
     let results = within(&environment, client.submit_all("ledger", commands(5))).await;
     assert_eq!(results.len(), 5);
     for result in results {

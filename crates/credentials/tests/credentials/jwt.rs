@@ -1,4 +1,4 @@
-//! Tokens of an identity provider as it hands them out.
+//! Tests of JWTs from an identity provider.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ impl Provider {
         Provider { key, id }
     }
 
-    /// As providers publish it.
+    /// Returns the public key in the form that providers publish.
     fn jwk(&self) -> Value {
         let point = self.key.der_bytes();
         let (x, y) = (base64url(&point[1..33]), base64url(&point[33..65]));
@@ -129,7 +129,7 @@ async fn what_is_for_others_or_of_others_is_refused() {
         assert!(with(other).is_err(), "{number}");
     }
     assert!(with(&|claims| claims["nbf"] = json!(NOW_MS / 1000 + 60)).is_ok());
-    // The same id does not make it the same key; and whoever knows the public key signs nothing with it.
+    // A matching key id is not enough, and the public key must not be usable as an HMAC secret.
     assert!(jwts.read(&Provider::new("one").sign(&claims())).is_err());
     let public = EncodingKey::from_secret(provider.key.public_key_pem().as_bytes()).unwrap();
     assert!(

@@ -1,4 +1,4 @@
-//! Certificates and tokens as they are made, expire, and are replaced.
+//! Tests of the creation, expiry and replacement of certificates and tokens.
 
 mod jwt;
 mod still;

@@ -1,14 +1,14 @@
-//! A clock for the tests.
+//! A manually advanced clock for tests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use environment::{BoxFuture, Clock, Moment};
 
-/// What it shows at first.
+/// The initial wall-clock time.
 pub const BEGUN_MS: u64 = 1_800_000_000_000;
 
-/// Stands still until a test moves it.
+/// A clock that advances only when a test sets it.
 #[derive(Default)]
 pub struct Still(pub AtomicU64);
 

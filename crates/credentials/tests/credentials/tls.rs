@@ -1,4 +1,4 @@
-//! Connections between sides with certificates as they are made, expire, and are replaced.
+//! Tests of TLS connections with new, expired and replaced certificates.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::still::{BEGUN_MS, Still};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-/// A directory of certificates, and the time that both sides have.
+/// A directory of certificates, and a clock that both sides share.
 struct Site {
     directory: tempfile::TempDir,
     clock: Arc<Still>,
@@ -67,7 +67,8 @@ impl Site {
     }
 }
 
-/// Has a client connect to a server under an address, say a word and hear it back: what the server knows of it, or why not on either side.
+/// Connects a client to a server at `address`, and echoes a message. Returns the client certificate that the server
+/// saw, or the errors of the client and the server.
 async fn connect(
     client: &Keeper,
     address: &str,

@@ -1,4 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: ACLs are grants. Those that are created here lie in a role of the principal's own.
+//! DescribeAcls, CreateAcls and DeleteAcls. Kafka ACLs map to grants. Grants created through this API are stored in the
+//! principal's personal role.
 
 use kafka::limits::ELEMENTS_MAX;
 use kafka::messages::{
@@ -10,13 +11,13 @@ use machine::{ANONYMOUS, Access, Body, ChangeAccess, Grant, Holder, Pattern, Rig
 
 use super::connection::Connection;
 
-/// In every field of a filter that is a number.
+/// The wildcard value for the numeric fields of a filter.
 const ANY: i8 = 1;
-/// Kinds of resources.
+/// Resource types.
 const TOPIC: i8 = 2;
 const GROUP: i8 = 3;
 const CLUSTER: i8 = 4;
-/// Kinds of patterns.
+/// Pattern types.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
@@ -31,10 +32,11 @@ const DESCRIBE: i8 = 8;
 const DESCRIBE_CONFIGS: i8 = 10;
 const ALTER_CONFIGS: i8 = 11;
 const IDEMPOTENT_WRITE: i8 = 12;
-/// The only permission there is.
+/// The only supported permission type.
 const ALLOW: i8 = 3;
 
-/// The right that an operation on a kind of resource is. Several operations may be one right, which is then shown as all of them.
+/// The mapping from (resource type, operation) to right. If several operations map to one right, that right is reported
+/// as all of them.
 const RIGHTS: [(i8, i8, Right); 9] = [
     (TOPIC, READ, Right::Follow),
     (TOPIC, WRITE, Right::Produce),
@@ -47,7 +49,7 @@ const RIGHTS: [(i8, i8, Right); 9] = [
     (CLUSTER, DESCRIBE, Right::See),
 ];
 
-/// A grant that somebody has by a role, as an ACL.
+/// A grant that a principal or group has through a role, and its representation as an ACL.
 struct Held {
     acl: Acl,
     to: Holder,
@@ -196,7 +198,7 @@ fn all_held(access: &Access) -> Vec<Held> {
     held.take(ELEMENTS_MAX).collect()
 }
 
-/// None for a grant that no ACL can say.
+/// Returns the ACLs that represent `grant`. The result is empty if ACLs cannot express the grant.
 fn acls_of(to: &Holder, grant: &Grant) -> Vec<Acl> {
     let (of, what) = (grant.of.text(), grant.what.text());
     let (right, names) = match grant.right {
@@ -246,7 +248,7 @@ fn matches(filter: &Acl, Acl { resource, entry }: &Acl) -> bool {
         && number(filter.resource.kind, resource.kind)
         && text(&filter.entry.principal, &entry.principal)
         && text(&filter.entry.host, &entry.host)
-        // What was allowed as ALL is kept by its parts, and must be found under that name again.
+        // An ACL created with the operation ALL is stored as separate grants, which a filter for ALL must still match.
         && (filter.entry.operation == ALL || number(filter.entry.operation, entry.operation))
         && number(filter.entry.permission, entry.permission)
 }

@@ -1,4 +1,5 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Only plain topics are configured through this protocol.
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Only plain topics can be configured through the Kafka
+//! protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +12,13 @@ use machine::{Catalog, Setting};
 
 use super::connection::Connection;
 
-/// Kinds of resources.
+/// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// Where a value comes from.
+/// Config sources.
 const SET_FOR_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
-/// What an incremental change does.
+/// Operations of an incremental change.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
@@ -48,7 +49,7 @@ impl Connection {
         }
     }
 
-    /// What is not named gets its default again.
+    /// Replaces a topic's configuration. Configs that the request omits are reset to their defaults.
     pub(super) async fn alter_configs(&self, request: AlterConfigs) -> AlterConfigsResponse {
         self.alter(request.resources, request.validate_only, |topic, configs| {
             let unset = topic.configs.keys().map(|name| (name.clone(), None));

@@ -1,4 +1,5 @@
-//! One connection. Responses go out in the order of the requests. Produce requests overlap; any other waits for those before it.
+//! A Kafka client connection. Responses are sent in request order. Produce requests are pipelined, and any other
+//! request waits for all earlier requests to complete.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -21,27 +22,27 @@ use super::fetch_session::FetchSession;
 use crate::entrance::{Guest, Sasl, Shown};
 use crate::limits::INPUT_BYTES;
 
-/// The frame of a response, which may be empty; or why the connection ends in its place.
+/// A future that resolves to a response frame, which may be empty, or to the reason for closing the connection instead.
 pub(super) type Response = BoxFuture<'static, Result<Vec<u8>, String>>;
 
-/// A response, with the room that its request holds until it is written.
+/// A pending response, and the buffer permit that its request holds until the response is written.
 type Turn = (Response, OwnedSemaphorePermit);
 
-/// What a connection remembers. The handlers are its methods.
+/// The state of a connection. The API handlers are methods of this type.
 pub(super) struct Connection {
     pub broker: Arc<Broker>,
     pub shown: Shown,
     pub guest: Guest,
-    /// What it is to say next, while it signs in.
+    /// The next expected SASL message, while authentication is in progress.
     pub sasl: Option<Sasl>,
-    /// It has failed to sign in, and ends once it was told so.
+    /// Whether authentication has failed. The connection closes after the error response is sent.
     pub is_refused: bool,
     pub fetches: FetchSession,
-    /// Member ids that it was told to join with.
+    /// Member ids issued with `MEMBER_ID_REQUIRED` that the client has not joined with yet.
     pub offered: VecDeque<String>,
 }
 
-/// Serves a connection; the error says why this side has closed it.
+/// Serves a connection. An error contains the reason that the server closed it.
 pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: Shown) -> Result<(), String> {
     let connection = Connection {
         broker: broker.clone(),
@@ -62,14 +63,14 @@ pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: 
     }
 }
 
-/// A client that has gone is no error.
+/// Writes responses in order. A disconnect by the client is not an error.
 async fn write(mut output: impl AsyncWrite + Unpin, mut due: mpsc::UnboundedReceiver<Turn>) -> Result<(), String> {
     loop {
         let mut next = pin!(async {
             let (response, room) = due.recv().await?;
             Some((response.await, room))
         });
-        // Responses that are ready together share a write.
+        // Flush only if the next response is not ready, so that ready responses share one write.
         let next = match next.as_mut().now_or_never() {
             Some(next) => next,
             None if output.flush().await.is_err() => None,
@@ -119,13 +120,13 @@ impl Connection {
                 .acquire_many_owned(takes as u32)
                 .await
                 .map_err(|error| error.to_string())?;
-            // Once the writer has ended, this is not polled again.
+            // A send error can be ignored, because this future is not polled again after the writer ends.
             let _ = turns.send((self.admit(header, request, bytes).await?, taken));
         }
         Ok(())
     }
 
-    /// None where the client has gone, or has been silent for long.
+    /// Reads the next request frame. Returns `None` if the client has disconnected or has been idle for too long.
     async fn next_frame(&self, input: &mut (impl AsyncRead + Unpin)) -> Result<Option<Bytes>, String> {
         let Broker {
             environment,
@@ -146,7 +147,7 @@ impl Connection {
                 "a request says that it has {length} bytes, and {bytes_max} are the most: is it Kafka's protocol?"
             ));
         }
-        // Room is made as the bytes come.
+        // Grow the buffer as bytes arrive, instead of trusting the declared length.
         let mut frame = Vec::with_capacity(length.min(INPUT_BYTES)).limit(length);
         let rest = async { while frame.has_remaining_mut() && matches!(input.read_buf(&mut frame).await, Ok(1..)) {} };
         timeout(environment, limits.frame_time_max, rest)
@@ -155,7 +156,8 @@ impl Connection {
         Ok((!frame.has_remaining_mut()).then(|| frame.into_inner().into()))
     }
 
-    /// Whoever may not even see the cluster can do nothing but sign in.
+    /// Authorizes, rate-limits and dispatches a request. A client without the `See` right can only negotiate versions
+    /// and authenticate.
     async fn admit(&mut self, header: Header, request: Request, bytes: usize) -> Result<Response, String> {
         if matches!(
             request,
@@ -213,7 +215,7 @@ impl Connection {
         Box::pin(ready(Ok(frame)))
     }
 
-    /// Refuses with that code what the client may not do.
+    /// Checks that the client has a permission, and fails with the code `otherwise` if it does not.
     pub fn require(&self, wish: &Wish<'_>, otherwise: Code) -> Result<(), Refusal> {
         self.broker
             .doorkeeper
@@ -221,7 +223,7 @@ impl Connection {
             .map_err(|refusal| otherwise.because(refusal.0.detail))
     }
 
-    /// An operation in the client's name.
+    /// Returns a request to perform `operation` on behalf of the client.
     pub fn request(&self, operation: Operation) -> machine::kafka::Request {
         machine::kafka::Request {
             caller: self.guest.asker.caller.clone(),
@@ -230,7 +232,7 @@ impl Connection {
     }
 }
 
-/// What a topic stands for, and the stream of one of its partitions.
+/// Resolves a topic partition to the topic's source and the partition's stream name.
 pub(super) fn find<'c>(catalog: &'c Catalog, topic: &'c str, partition: u32) -> Result<(Source<'c>, String), Refusal> {
     let found = catalog
         .source(topic)
@@ -238,7 +240,8 @@ pub(super) fn find<'c>(catalog: &'c Catalog, topic: &'c str, partition: u32) -> 
     found.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION.into())
 }
 
-/// A request that is too new is answered in version 0, and the client asks again (KIP-511).
+/// Builds the ApiVersions response. For an unsupported request version, it responds in version 0 so that the client can
+/// retry (KIP-511).
 fn api_versions(mut header: Header) -> Vec<u8> {
     let apis = APIS.iter().map(|api| ApiRange {
         key: api.key,

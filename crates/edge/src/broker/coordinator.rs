@@ -1,5 +1,5 @@
-//! The clocks of consumer groups. Who belongs to a group is in the log; when each member was heard is known here alone, so a new
-//! coordinator grants everybody a full timeout.
+//! Consumer group timeouts. Group membership is stored in the log, but the time of each member's last contact is only
+//! in this node's memory. A new coordinator therefore gives every member a full timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use super::Broker;
 use super::connection::Connection;
 use super::packer::answered;
 
-/// How often the clocks are looked at.
+/// The interval between timeout checks.
 const TICK: Duration = Duration::from_millis(100);
-/// How long the first member of a group waits for others.
+/// The time that the first member of a group waits for others to join.
 const GATHERING: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -24,21 +24,21 @@ pub(super) struct Coordinator(Mutex<Watched>);
 
 #[derive(Default)]
 struct Watched {
-    /// In which this node coordinates, and has caught up with the log.
+    /// The term in which this node is the coordinator. It is set only after the node has caught up with the log.
     term: Option<Term>,
     groups: BTreeMap<String, Clocks>,
 }
 
 #[derive(Default)]
 struct Clocks {
-    /// The group's generation and phase, and since when they are so.
+    /// The group's generation and phase. `since` is the time at which this node first observed them.
     stage: (u32, Phase),
     since: Moment,
     heard: BTreeMap<String, Moment>,
 }
 
 impl Clocks {
-    /// What is due in a group.
+    /// Returns the step that an expired timeout requires for `group`, if any.
     fn due(&mut self, group: &Group, now: Moment) -> Option<GroupStep> {
         if self.stage != (group.generation, group.phase) {
             (self.stage, self.since) = ((group.generation, group.phase), now);
@@ -96,13 +96,13 @@ pub(super) async fn run(broker: Arc<Broker>) {
             );
         }
         for queued in queued {
-            // What was not done is due again.
+            // A failed operation is still due at the next tick, so the error can be ignored.
             let _ = answered(queued).await;
         }
     }
 }
 
-/// Trouble with the log, as a code on which members look for their coordinator again and stay in their group.
+/// Maps a log error to a code that makes members rediscover their coordinator without leaving their group.
 pub(super) fn as_coordinator(refusal: Refusal) -> Refusal {
     match refusal.code {
         Code::NOT_LEADER_OR_FOLLOWER => Code::NOT_COORDINATOR.into(),
@@ -112,7 +112,8 @@ pub(super) fn as_coordinator(refusal: Refusal) -> Refusal {
 }
 
 impl Broker {
-    /// Whether this node coordinates. One that begins to first catches up: it must not turn away a member that it has yet to hear of.
+    /// Checks that this node is the coordinator. A new coordinator first catches up with the log, so that it does not
+    /// reject a member whose join it has not applied yet.
     pub(super) async fn coordinate(&self) -> Result<(), Refusal> {
         if !self.leads() {
             *self.coordinator.0.lock() = Watched::default();
@@ -157,7 +158,7 @@ impl Broker {
         }
     }
 
-    /// Waits until `look` finds something in a member's group. The member counts as heard meanwhile.
+    /// Waits until `look` returns a value for the member's group. The member's session is kept alive during the wait.
     pub(super) async fn watch<T>(
         &self,
         name: &str,
@@ -172,7 +173,7 @@ impl Broker {
                 return Ok(found);
             }
             let _ = timeout(&self.environment, TICK, self.cluster.applied(applied.next())).await;
-            // Under load, entries come far more often than a group changes.
+            // Throttle the loop: under load, entries are applied far more often than a group changes.
             self.environment.sleep(TICK / 20).await;
         }
     }
@@ -183,7 +184,7 @@ impl Connection {
         self.require(&group_wish(group), Code::GROUP_AUTHORIZATION_FAILED)
     }
 
-    /// Brings a step of a group into the log.
+    /// Authorizes a group operation and proposes it to the log.
     pub(super) async fn step(&self, group: &str, step: GroupStep) -> Answer {
         self.require_group(group)?;
         let operation = Operation::Group {

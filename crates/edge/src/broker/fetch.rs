@@ -1,4 +1,4 @@
-//! Fetch, at any node. A node has only what is committed, so `read_committed` gets the same.
+//! Fetch, which any node can serve. Nodes expose only committed data, so `read_committed` returns the same records.
 
 use std::time::Duration;
 
@@ -18,14 +18,15 @@ use super::metadata::{id_of, members};
 use super::{Broker, add};
 use crate::limits::{FOLLOW_PAUSE, READY_LAG_MAX};
 
-/// One look at all partitions of a fetch.
+/// The result of one pass over all partitions of a fetch.
 #[derive(Default)]
 struct Round {
     partitions: Vec<FetchedPartition>,
     bytes: usize,
-    /// Streams with their ends, which a long poll waits to grow.
+    /// The streams and their end offsets. A long poll waits for any of them to grow.
     ends: Vec<(String, Offset)>,
-    /// Compacted partitions grow in no stream.
+    /// Whether any partition is compacted. Compacted partitions have no stream, so a long poll waits for the next
+    /// applied entry instead.
     has_compacted: bool,
 }
 
@@ -80,7 +81,7 @@ impl Connection {
             let now = environment.clock.now();
             let has_failed = round.partitions.iter().any(|partition| partition.code != Code::NONE);
             if has_failed || nearer.is_some() || now >= deadline || round.bytes as i64 >= request.bytes_min.into() {
-                // That there is nothing is said only by a node that is not behind, nor cut off.
+                // Only an up-to-date, connected node may report that records, offsets or topics do not exist.
                 let says_no = round.bytes == 0
                     || round.has(Code::OFFSET_OUT_OF_RANGE)
                     || round.has(Code::UNKNOWN_TOPIC_OR_PARTITION);
@@ -102,7 +103,8 @@ impl Connection {
             }
             let grown = async {
                 news.next().await;
-                // What is too little is not read again for each entry; nor does this spin on a node that has stopped.
+                // Pause so that a result below `bytes_min` is not reread for every entry, and so that the loop does not
+                // spin on a stopped node.
                 if round.bytes > 0 {
                     environment.sleep(FOLLOW_PAUSE).await;
                 } else if topics.state().0 == applied {
@@ -146,13 +148,13 @@ impl Connection {
             let room = left.min(asked.bytes_max.try_into().unwrap_or(0));
             batches = broker.batches(source, stream.clone(), from, room.max(1)).await?;
             let bytes = batches.len();
-            // Only the first batch of a response may pass the limits (KIP-74).
+            // Only the first batch of a response may exceed the size limits (KIP-74).
             if round.bytes > 0 && bytes > room {
                 batches.clear();
             }
             round.bytes += bytes;
         }
-        // Looked at again: no record may lie behind the end that is told.
+        // Read the end offset again, so that no returned record is beyond the reported end.
         let end = broker.topics.extent(&stream).end.0 as i64;
         round.has_compacted |= matches!(source, Source::Plain(topic) if topic.is_compacted());
         round.ends.push((stream, extent.end));
@@ -178,7 +180,8 @@ fn failed(followed: &Followed, refusal: &Refusal) -> FetchedPartition {
 }
 
 impl Broker {
-    /// A member in the client's zone that follows closely, where the leader stands in another (KIP-392).
+    /// Returns a caught-up member in the client's zone, if this node is the leader and is in a different zone
+    /// (KIP-392).
     fn nearer(&self, rack: &str) -> Option<NodeId> {
         let catalog = self.cluster.catalog();
         if rack.is_empty() || catalog.member_notes(self.node).zone == rack || !self.leads() {
@@ -199,7 +202,7 @@ impl Broker {
             .find(follows)
     }
 
-    /// Record batches from the one that holds `from` on.
+    /// Reads record batches, starting with the batch that contains `from`.
     pub(super) async fn batches(
         &self,
         source: Source<'_>,
@@ -215,7 +218,8 @@ impl Broker {
                 let page = self.cluster.events(stream, from, bytes_max / 2 + 1, version).await;
                 page.map(|page| Fetched::Records(page.events.into_iter().map(record_of).collect()))
             }
-            // Here and above, half: a page of single records ends behind its limit, and should fit all the same.
+            // This arm and the previous one request half of the limit, because a page of individual records overshoots
+            // its limit and should still fit.
             Source::Plain(topic) if topic.is_compacted() => self.topics.fetch(stream, from, bytes_max / 2).await,
             Source::Plain(_) | Source::Stream { .. } | Source::Commands { .. } => {
                 self.topics.fetch(stream, from, bytes_max).await

@@ -1,6 +1,8 @@
-//! Incremental fetches (KIP-227): a client names only the partitions in which it has moved, and hears only of those that have changed.
+//! Incremental fetch sessions (KIP-227). A request lists only the partitions whose fetch position changed, and a
+//! response contains only the partitions that changed.
 //!
-//! A session lives and ends with its connection. On a new one the client is told that it is gone, and names everything again.
+//! A session lasts as long as its connection. After a reconnect, the client receives `FETCH_SESSION_ID_NOT_FOUND` and
+//! sends a full request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use machine::limits::TOPIC_NAME_BYTES_MAX;
 
 #[derive(Default)]
 pub(super) struct FetchSession {
-    /// 0: there is none, and the partitions are those of one request.
+    /// The session id. 0 means that there is no session, and the partitions belong to a single request.
     pub id: i32,
     epoch_next: i32,
     turn_next: u64,
@@ -23,14 +25,14 @@ pub(super) struct FetchSession {
 pub(super) struct Followed {
     pub topic: Arc<str>,
     pub asked: FetchPartition,
-    /// Start and end as the client knows them.
+    /// The start and end offsets last reported to the client.
     pub told: Option<(i64, i64)>,
-    /// The lowest is read first.
+    /// The read order. The partition with the lowest value is read first.
     turn: u64,
 }
 
 impl FetchSession {
-    /// Takes what a request changes. `new_id` is for a session that it opens.
+    /// Applies a request's changes to the session. If the request opens a session, that session gets `new_id`.
     pub fn update(&mut self, request: &Fetch, new_id: i32) -> Result<(), Code> {
         match request.session_epoch {
             ..=-1 => *self = FetchSession::default(),
@@ -46,10 +48,12 @@ impl FetchSession {
         }
         self.epoch_next = self.epoch_next.checked_add(1).unwrap_or(1);
         for (topic, partitions) in &request.topics {
-            // Longer than any that exists is long enough.
+            // Truncate the name to bound memory use. The extra byte keeps an overlong name from matching an existing
+            // topic.
             let topic: Arc<str> = topic[..topic.ceil_char_boundary(TOPIC_NAME_BYTES_MAX + 1)].into();
             for asked in partitions {
-                // One in which the client has moved goes to the back, so that a full response starves none.
+                // Move an updated partition to the end of the read order, so that full responses do not starve other
+                // partitions.
                 self.turn_next += 1;
                 let followed = Followed {
                     topic: topic.clone(),
@@ -73,7 +77,7 @@ impl FetchSession {
         Ok(())
     }
 
-    /// In the order in which they are read.
+    /// Returns the partitions in read order.
     pub fn in_turn(&mut self) -> Vec<&mut Followed> {
         let mut all: Vec<_> = self.partitions.values_mut().collect();
         all.sort_by_key(|followed| followed.turn);

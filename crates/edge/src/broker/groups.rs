@@ -1,4 +1,4 @@
-//! ListGroups, DescribeGroups and DeleteGroups. A named consumer is a group without members.
+//! ListGroups, DescribeGroups and DeleteGroups. A named consumer appears as a group without members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ impl Broker {
 }
 
 impl Connection {
-    /// Clients ask every node and add the answers up, so the coordinator alone names them.
+    /// Lists groups only on the coordinator, because clients query every node and concatenate the results.
     pub(super) async fn list_groups(&self) -> ListGroupsResponse {
         let mut groups = BTreeMap::new();
         if self.broker.coordinate().await.is_ok() {

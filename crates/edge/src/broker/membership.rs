@@ -1,4 +1,4 @@
-//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: what a member of a group does.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: the consumer group membership protocol.
 
 use bytes::Bytes;
 use kafka::Header;
@@ -12,7 +12,7 @@ use machine::limits::NAME_BYTES_MAX;
 
 use super::connection::Connection;
 
-/// Member ids that a connection may have been offered and not used yet.
+/// The maximum number of issued but unused member ids per connection.
 const OFFERED_MAX: usize = 16;
 
 pub(super) fn identity(id: String, instance: Option<String>, generation: i32) -> Identity {
@@ -53,7 +53,8 @@ impl Connection {
         self.offered.retain(|offered| *offered != request.member);
         if request.member.is_empty() {
             request.member = format!("{client}-{:016x}", self.broker.environment.chance.next_u64());
-            // It joins with an id that it knows, so that a lost response leaves no second member behind (KIP-394).
+            // Make the client rejoin with a known id, so that a lost response does not leave a duplicate member
+            // (KIP-394).
             if header.version >= 4 && request.instance.is_none() {
                 self.offered.push_front(request.member.clone());
                 self.offered.truncate(OFFERED_MAX);
@@ -83,7 +84,7 @@ impl Connection {
                 let has_begun = u64::from(group.generation) >= generation;
                 Ok(has_begun.then(|| (!group.is_joining()).then(|| joined(group, id))))
             };
-            // None: the next rebalance has begun already, and the member joins that.
+            // `None` means that the next rebalance has already started, so the loop joins that one.
             if let Some(response) = self.broker.watch(&request.group, id, has_begun).await? {
                 return Ok(response);
             }
@@ -125,7 +126,7 @@ impl Connection {
         let who = identity(request.member, request.instance, request.generation);
         let heard = async {
             self.require_group(&request.group)?;
-            // A coordinator that is cut off must send its members on, before the next one gives them up.
+            // A partitioned coordinator must redirect its members before the new coordinator evicts them.
             self.broker.fresh().await.map_err(super::coordinator::as_coordinator)?;
             self.broker
                 .watch(&request.group, &who.id, |group| settled(group, &who).map(|_| Some(())))
@@ -173,7 +174,7 @@ impl Connection {
     }
 }
 
-/// A member that has no need to join again.
+/// Returns the member if it belongs to the current generation and does not need to rejoin.
 fn settled<'g>(group: &'g Group, who: &Identity) -> Result<&'g Member, Code> {
     let member = group.current(who)?;
     if group.is_joining() {
@@ -183,7 +184,7 @@ fn settled<'g>(group: &'g Group, who: &Identity) -> Result<&'g Member, Code> {
     }
 }
 
-/// The leader alone is told of the others.
+/// Builds a JoinGroup response. Only the group leader receives the member list.
 fn joined(group: &Group, id: &str) -> JoinGroupResponse {
     let members = group
         .members

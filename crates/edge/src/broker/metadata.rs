@@ -1,4 +1,4 @@
-//! Metadata and FindCoordinator: which nodes there are, and which of them to ask.
+//! Metadata and FindCoordinator: discovery of brokers, partition leaders and group coordinators.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +15,21 @@ use super::connection::Connection;
 use super::{Broker, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 
-/// The members that have a port for Kafka's clients, voters first.
+/// Returns the members that have a Kafka port, voters first.
 pub(super) fn members(catalog: &Catalog) -> impl Iterator<Item = (NodeId, &MemberNotes)> {
     let members = catalog.voters.iter().chain(&catalog.learners);
     let noted = members.filter_map(|node| Some((*node, catalog.cluster.members.notes.get(node)?)));
     noted.filter(|(_, notes)| !notes.kafka.is_empty())
 }
 
-/// A node's id as a broker's; -1 for none.
+/// Converts a node id to a broker id, or to -1 if there is no node.
 pub(super) fn id_of(node: Option<NodeId>) -> i32 {
     node.and_then(|node| node.0.try_into().ok()).unwrap_or(-1)
 }
 
 impl Broker {
-    /// The leader, once a majority has confirmed it. An election is waited for: that is shorter than the pauses of most clients.
+    /// Returns the leader after a quorum has confirmed it. Waits for an election to finish, which is faster than the
+    /// retry backoff of most clients.
     async fn confirmed_leader(&self) -> Option<NodeId> {
         let confirmed = async {
             while self.fresh().await.is_err() || self.leader().is_none() {
@@ -92,7 +93,7 @@ impl Connection {
             let (code, count) = match catalog.source(&name) {
                 Some(source) => (Code::NONE, source.partitions()),
                 None if !Topic::is_name(&name) => (Code::INVALID_TOPIC_EXCEPTION, 0),
-                // It may exist, and this node be behind.
+                // The topic may exist, because this node may be lagging.
                 None if leader.is_none() => (Code::LEADER_NOT_AVAILABLE, 0),
                 None => (
                     refused.get(&name).copied().unwrap_or(Code::UNKNOWN_TOPIC_OR_PARTITION),
@@ -113,7 +114,8 @@ impl Connection {
             }
         };
         MetadataResponse {
-            // Silent ones too: a client that has forgotten them finds nobody once they are back and this one is gone.
+            // Include unresponsive nodes. A client that dropped them from its list could not reconnect if they recover
+            // and this node fails.
             brokers: nodes.iter().map(|node| broker.describe(&catalog, *node)).collect(),
             cluster: catalog.cluster.id.name(),
             controller: id_of(leader),
@@ -126,12 +128,13 @@ impl Connection {
         }
     }
 
-    /// Creates what is unknown, where the setting allows it. Gives the topics that the client has no right to create.
+    /// Creates unknown topics if automatic creation is enabled. Returns the topics that the client is not authorized to
+    /// create.
     async fn create_on_first_use(&self, names: &[String]) -> BTreeMap<String, Code> {
         let (catalog, mut refused) = (self.broker.cluster.catalog(), BTreeMap::new());
         let partitions = catalog.setting(Setting::TopicAutoPartitions).unwrap_or(0) as u32;
         for name in names {
-            // A later version of an application may bring a stream of that name.
+            // Reserve an application's name prefix, because a later version may declare a stream with this name.
             let is_applications = name
                 .split_once('.')
                 .is_some_and(|(first, _)| catalog.applications.contains_key(first));

@@ -1,7 +1,8 @@
-//! A node as Kafka's clients see it: a broker. The node that leads the cluster leads all partitions and coordinates all groups; every
-//! node serves fetches.
+//! The Kafka broker interface of a node. The cluster's leader leads all partitions and coordinates all consumer groups.
+//! Every node serves fetches.
 //!
-//! [`connection`] reads requests and has one handler for each API. Whatever changes something goes through [`packer`] into the log.
+//! [`connection`] reads requests and dispatches each to the handler for its API. Writes reach the log through
+//! [`packer`].
 
 mod acls;
 mod configs;
@@ -39,10 +40,10 @@ use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::stop::Stop;
 use crate::workers::Workers;
 
-/// How often the log tells of clients that were refused, at most.
+/// The minimum interval between log messages about rejected clients.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
-/// What all connections share.
+/// The state shared by all Kafka connections.
 pub(crate) struct Broker {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
@@ -50,7 +51,7 @@ pub(crate) struct Broker {
     doorkeeper: Arc<Doorkeeper>,
     workers: Arc<Workers>,
     node: NodeId,
-    /// `HOST:PORT` as clients are told.
+    /// The `HOST:PORT` that is advertised to clients.
     address: String,
     limits: Limits,
     stopping: Stop,
@@ -89,21 +90,22 @@ impl Broker {
         broker
     }
 
-    /// The protocol has no words for why a connection is closed, so the log has them.
+    /// Logs why a connection was closed, because the Kafka protocol cannot tell the client. Rate-limited.
     pub fn tell_closed(&self, peer: SocketAddr, reason: &str) {
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
         }
     }
 
-    /// The same where a client shows no more than a code.
+    /// Logs why a request was rejected, for cases in which clients display only an error code. Rate-limited.
     fn tell_refused(&self, peer: SocketAddr, reason: &str) {
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a Kafka client was refused");
         }
     }
 
-    /// Who leads partitions and coordinates groups: the cluster's leader, or the first member with a port where that has none.
+    /// Returns the node that leads all partitions and coordinates all groups. This is the cluster's leader or, if the
+    /// leader has no Kafka port, the first member that has one.
     fn leader(&self) -> Option<NodeId> {
         let (catalog, leader) = (self.cluster.catalog(), self.cluster.status().leader?);
         let brokers = || metadata::members(&catalog).map(|(node, _)| node);
@@ -117,7 +119,7 @@ impl Broker {
         self.leader() == Some(self.node)
     }
 
-    /// Waits until this node shows all that was acknowledged so far.
+    /// Waits until this node has applied every write acknowledged so far, and returns the catalog.
     async fn fresh(&self) -> Result<Arc<Catalog>, Refusal> {
         let fresh = timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
         let catalog = self.cluster.catalog();
@@ -127,7 +129,7 @@ impl Broker {
         }
     }
 
-    /// Brings an entry into the log, at this node or at the `leader`. Clients retry on each of the errors.
+    /// Proposes an entry, either locally or through `leader`. Clients retry on each of the returned errors.
     async fn propose(&self, body: Body, leader: NodeId) -> Result<Decision, Refusal> {
         let is_guarded = access_cutover::applies_to(&body);
         let proposal = async {
@@ -135,7 +137,8 @@ impl Broker {
                 return self.cluster.propose(body).await;
             }
             let decision = self.cluster.propose_to(leader, &body).await?;
-            // Whoever asks next is to see it here. It is done either way.
+            // Catch up so that the client's next request to this node sees the write. The write has succeeded even if
+            // catching up fails.
             let _ = self.fresh().await;
             Ok(decision)
         };
@@ -158,7 +161,7 @@ impl Broker {
     }
 }
 
-/// Something for each partition of each topic, in the same order.
+/// Maps each partition of each topic, preserving the order.
 fn each<A, B>(topics: ByTopic<A>, mut answer: impl FnMut(&str, A) -> B) -> ByTopic<B> {
     let answered = topics.into_iter().map(|(topic, partitions)| {
         let answers = partitions.into_iter().map(|asked| answer(&topic, asked)).collect();
@@ -175,7 +178,7 @@ fn add<T>(topics: &mut ByTopic<T>, topic: &str, partition: T) {
     }
 }
 
-/// Each partition with its topic.
+/// Returns every partition paired with its topic name.
 fn flat<T>(topics: &ByTopic<T>) -> Vec<(&str, &T)> {
     topics
         .iter()
@@ -183,7 +186,7 @@ fn flat<T>(topics: &ByTopic<T>) -> Vec<(&str, &T)> {
         .collect()
 }
 
-/// Without repeats, so that a short request cannot ask for a large answer again and again.
+/// Removes duplicates, so that a small request cannot amplify the response by repeating an item.
 fn distinct<T: Ord + Clone>(mut asked: Vec<T>) -> Vec<T> {
     let mut seen = std::collections::BTreeSet::new();
     asked.retain(|one| seen.insert(one.clone()));

@@ -1,4 +1,5 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete. A group's offset in a partition is the named consumer of that stream.
+//! OffsetCommit, OffsetFetch and OffsetDelete. A group's offset in a partition is stored as a named consumer of the
+//! partition's stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +17,13 @@ use super::coordinator::as_coordinator;
 use super::membership::identity;
 use super::{add, each};
 
-/// A partition, and the offset and metadata that it is to have; or why it cannot.
+/// A partition with the offset and metadata to store for it, or with the error that prevents the update.
 type Wanted = (u32, Result<(Option<Offset>, String), Code>);
 
 impl Connection {
     pub(super) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
         let by = (request.generation >= 0).then(|| identity(request.member, request.instance, request.generation));
-        // Apply would take a negative offset for one that is deleted, which takes no member.
+        // Reject non-members here. Apply treats a negative offset as a deletion, which does not require membership.
         let is_outsider = by.is_none()
             && self.broker.coordinate().await.is_ok()
             && self
@@ -63,7 +64,7 @@ impl Connection {
         }
     }
 
-    /// The topics that the members of a group read.
+    /// Returns the topics that the group's members subscribe to.
     async fn subscribed(&self, name: &str) -> Result<BTreeSet<String>, Refusal> {
         self.require_group(name)?;
         self.broker.coordinate().await?;
@@ -81,7 +82,7 @@ impl Connection {
         Ok(topics)
     }
 
-    /// Those that can be go into the log as one.
+    /// Validates the offset updates and commits the valid ones in a single operation.
     async fn commit(&self, group: &str, by: Option<Identity>, wanted: ByTopic<Wanted>) -> ByTopic<(u32, Code)> {
         let may = self.require_group(group).and(self.broker.coordinate().await);
         let (catalog, mut offsets) = (self.broker.cluster.catalog(), Vec::new());
@@ -114,7 +115,8 @@ impl Connection {
         })
     }
 
-    /// Whoever sees the cluster sees where its consumers stand; what they have noted beside that is for the group's own.
+    /// Returns a group's committed offsets. Any client with the `See` right can read the offsets, but their metadata
+    /// requires access to the group.
     pub(super) async fn offset_fetch(&self, request: OffsetFetch) -> OffsetFetchResponse {
         let (broker, name) = (&self.broker, &request.group);
         let code = Code::of(&broker.fresh().await.map_err(as_coordinator));
@@ -152,7 +154,7 @@ impl Connection {
     }
 }
 
-/// The partitions in which a group has an offset.
+/// Returns the partitions in which `group` has a committed offset.
 fn committed_in(catalog: &Catalog, consumers: &Consumers, group: &str) -> ByTopic<u32> {
     let mut topics = ByTopic::new();
     for (stream, _) in consumers.named(group) {

@@ -1,5 +1,5 @@
-//! Packs what all connections ask for into entries. One entry is under way at a time, so operations keep their order; all that comes
-//! meanwhile shares the next one.
+//! Batches the operations of all Kafka connections into log entries. Only one entry is in flight at a time, which
+//! preserves the order of operations. Operations that arrive in the meantime share the next entry.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use machine::{Body, Decision};
 
 use super::Broker;
 
-/// Bytes from which on nothing more is packed. With one largest operation behind them they fit an entry.
+/// The size at which a batch is closed. A batch of this size plus one maximum-size operation fits in an entry.
 const PACK_BYTES: usize = 768 << 10;
 
 pub(super) struct Packer {
     queue: mpsc::UnboundedSender<Waiting>,
-    /// A permit for each byte that may wait.
+    /// The queue's capacity, with one permit per byte.
     room: Arc<Semaphore>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Waiting {
     bytes: OwnedSemaphorePermit,
 }
 
-/// An operation that has its place in the order, or was refused before.
+/// A queued operation's result channel, or the error that prevented queueing.
 pub(super) type Queued = Result<oneshot::Receiver<Answer>, Refusal>;
 
 impl Packer {
@@ -37,10 +37,10 @@ impl Packer {
         (Packer { queue, room }, waiting)
     }
 
-    /// Waits for room in the queue.
+    /// Queues an operation, waiting for capacity if the queue is full.
     pub async fn queue(&self, request: Request) -> Queued {
         let bytes = match &request.operation {
-            // Not copied only to be measured.
+            // Estimate the size, to avoid copying the batch only to measure it.
             Operation::Produce {
                 produce:
                     Produce {
@@ -68,7 +68,7 @@ impl Packer {
         Ok(answered)
     }
 
-    /// Queues an operation and waits for what comes of it.
+    /// Queues an operation and waits for its result.
     pub async fn ask(&self, request: Request) -> Answer {
         answered(self.queue(request).await).await
     }
@@ -98,13 +98,13 @@ pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceive
             .await
             .unwrap_or_else(|refusal| vec![Err(refusal); clients.len()]);
         for (client, answer) in clients.into_iter().zip(answers) {
-            // It may have gone.
+            // The client may have disconnected.
             let _ = client.send(answer);
         }
     }
 }
 
-/// What apply has to do for it, in commands.
+/// Returns the cost of applying an operation, measured in commands.
 fn work_of(operation: &Operation) -> usize {
     match operation {
         Operation::Produce { produce } => match &produce.load {
@@ -122,7 +122,7 @@ async fn propose(broker: &Broker, requests: Vec<Request>) -> Result<Vec<Answer>,
         .await?
     {
         Decision::Answered(answers) => Ok(answers),
-        // The entry was skipped: sent again, it would stop the nodes again.
+        // The entry was skipped. The error must not be retryable, because a retry would halt the nodes again.
         other => Err(super::topics::refusal(other)),
     }
 }

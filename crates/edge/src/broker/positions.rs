@@ -1,4 +1,4 @@
-//! ListOffsets and OffsetForLeaderEpoch: places in a partition.
+//! ListOffsets and OffsetForLeaderEpoch: offset lookups in a partition.
 
 use std::ops::ControlFlow;
 
@@ -16,10 +16,10 @@ use machine::{Catalog, Offset, TimeMs};
 use super::connection::{Connection, find};
 use super::{Broker, add, each, flat};
 
-/// In the place of a timestamp.
+/// Special timestamp values.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// Bytes read at once in the search for a timestamp.
+/// The read size when searching for a timestamp, in bytes.
 const SEARCH_BYTES: usize = 64 << 10;
 
 impl Connection {
@@ -44,7 +44,7 @@ impl Connection {
         response
     }
 
-    /// An offset and its timestamp; -1 for what there is not.
+    /// Returns the matching offset and its timestamp. A missing value is -1.
     async fn list_offset(
         &self,
         catalog: &Catalog,
@@ -69,7 +69,7 @@ impl Connection {
         }
     }
 
-    /// Nothing that was served is ever truncated, so every epoch reaches to the end.
+    /// Returns the partition's end offset for every epoch, because records that were served are never truncated.
     pub(super) async fn offset_for_leader_epoch(&self, request: OffsetForLeaderEpoch) -> OffsetForLeaderEpochResponse {
         let fresh = self.broker.fresh().await;
         let topics = each(request.topics, |topic, query| {

@@ -1,4 +1,5 @@
-//! Produce and InitProducerId. Batches are checked here, so that none comes into the log that a consumer could not read.
+//! Produce and InitProducerId. Batches are validated here, so that the log never contains a batch that consumers cannot
+//! read.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,21 +20,22 @@ use super::{add, flat};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
 
 impl Connection {
-    /// Of the errors on which every client gives up at once, this one comes nearest. Java's shows no words, so the log has them too.
+    /// Returns the error for transactional requests. Its code is the closest match among those that all clients treat
+    /// as fatal. The reason is also logged, because the Java client does not display it.
     pub(super) fn no_transactions(&self) -> Refusal {
         let reason = "transactions are not supported: leave transactional.id out; idempotent producers work";
         self.broker.tell_refused(self.shown.peer, reason);
         Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.because(reason)
     }
 
-    /// Queues the batches; the response waits until they are committed and applied, with `acks=1` too.
+    /// Queues the request's batches. The response waits until they are committed and applied, even with `acks=1`.
     pub(super) async fn produce(&self, header: Header, request: messages::Produce) -> Response {
         let clock = &self.broker.environment.clock;
         let (mut queued, deadline) = (Vec::new(), clock.now() + self.broker.limits.hold_max);
         let mut time_left = DECOMPRESSION_TIME_MAX;
         for (topic, (partition, batch)) in flat(&request.topics) {
             if !queued.is_empty() {
-                // Small batches are checked on this thread, and a request can have thousands of them.
+                // Yield, because small batches are validated on this thread and a request can contain thousands.
                 let_others_run().await;
             }
             let mut produced = Produced {
@@ -57,7 +59,8 @@ impl Connection {
                     let base = answer.as_ref().map_or(-1, |base| *base as i64);
                     let Outcome { code, message } = answer.into();
                     if code != Code::NONE && !is_answered {
-                        // The only way to have it look for the leader again.
+                        // With `acks=0`, closing the connection is the only way to make the client rediscover the
+                        // leader.
                         return Err(format!("a batch with acks=0 was refused with error {}", code.0));
                     }
                     add(
@@ -152,7 +155,7 @@ impl Connection {
         }
     }
 
-    /// Clients ask any node for this.
+    /// Allocates a producer id. Clients may send this request to any node.
     async fn new_producer(&self) -> Answer {
         if !self.broker.doorkeeper.may_still(&self.guest, &Wish::to(Right::Send)) {
             self.require(&Wish::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
@@ -186,7 +189,7 @@ async fn let_others_run() {
     .await;
 }
 
-/// A batch as it goes into the log.
+/// A validated batch, in the form in which it is written to the log.
 struct Checked {
     sequenced: Option<Sequenced>,
     load: Load,
@@ -214,7 +217,7 @@ fn check(
     if !bytes.is_empty() {
         return Err(Code::INVALID_RECORD.because("a request has one batch for each partition"));
     }
-    // Records without a timestamp get one, or retention would take them for ancient.
+    // Assign a timestamp to records that have none. Otherwise retention would treat them as expired.
     let created = batch
         .check()?
         .filter(|_| topic.text(Config::TIMESTAMP_TYPE) == Config::TIMESTAMP_TYPE.default);

@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate. A client signs in again on the same connection before its token expires (KIP-368).
+//! SaslHandshake and SaslAuthenticate. A client can reauthenticate on the same connection before its token expires
+//! (KIP-368).
 
 use kafka::Header;
 use kafka::messages::{SaslAuthenticate, SaslAuthenticateResponse, SaslHandshake, SaslHandshakeResponse};
@@ -7,7 +8,7 @@ use machine::kafka::{Code, Refusal};
 use super::connection::Connection;
 use crate::entrance::{MECHANISMS, SaslStep};
 
-/// The longest lifetime that a client is told. Some set a timer that cannot count to a month.
+/// The maximum session lifetime reported to a client. The timers of some clients overflow at less than a month.
 const LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 impl Connection {
@@ -17,7 +18,7 @@ impl Connection {
             .find(|(name, _)| *name == request.mechanism)
             .map(|(_, sasl)| sasl);
         let code = match self.sasl {
-            // Its messages would come without the protocol's frames.
+            // Version 0 sends SASL messages without Kafka framing, which is not supported.
             _ if header.version == 0 => Code::UNSUPPORTED_VERSION,
             Some(_) => Code::NONE,
             None => Code::UNSUPPORTED_SASL_MECHANISM,
@@ -30,7 +31,8 @@ impl Connection {
     }
 
     pub(super) async fn sasl_authenticate(&mut self, request: &SaslAuthenticate) -> SaslAuthenticateResponse {
-        // Clients do not try again, so a token that was just made must be known here. Without a leader, what is known has to do.
+        // Catch up so that a newly created token is known, because clients do not retry authentication. Without a
+        // leader, fall back to the local state.
         let _ = self.broker.fresh().await;
         let answer = self.sasl_step(&request.bytes);
         self.is_refused = answer.is_err();
@@ -51,7 +53,7 @@ impl Connection {
         let (step, answer) = step.map_err(|refusal| Code::SASL_AUTHENTICATION_FAILED.because(refusal.0.detail))?;
         match step {
             SaslStep::Next(next) => self.sasl = Some(next),
-            // From now on the connection counts among this one's.
+            // Reset the connection permit, so that the connection counts against the new principal's quota.
             SaslStep::Known(guest) => (self.guest, self.shown.held) = (guest, Default::default()),
         }
         Ok(answer)

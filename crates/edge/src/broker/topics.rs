@@ -1,4 +1,5 @@
-//! CreateTopics, CreatePartitions, DeleteTopics and DeleteRecords. Every member has every partition, whatever replicas are asked for.
+//! CreateTopics, CreatePartitions, DeleteTopics and DeleteRecords. Every member stores every partition, regardless of
+//! the requested replication factor.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use machine::{Body, Decision, Index, Offset, Setting};
 use super::connection::{Connection, find};
 use super::{add, flat};
 
-/// Why a control entry was not done, in the protocol's codes.
+/// Converts the rejection of a control entry to a Kafka error.
 pub(super) fn refusal(decision: Decision) -> Refusal {
     let Decision::Refused { code, reason } = decision else {
         return Code::INVALID_REQUEST.because(crate::codes::unexpected(&decision).0.detail);
@@ -31,7 +32,7 @@ pub(super) fn refusal(decision: Decision) -> Refusal {
 }
 
 impl Connection {
-    /// Brings a control entry into the log in the client's name, so that the audit tells of it.
+    /// Proposes a control entry on behalf of the client, so that the audit log attributes it to that client.
     pub(super) async fn control(&self, body: Body) -> Result<(), Refusal> {
         let leader = self.broker.cluster.status().leader.ok_or(Code::REQUEST_TIMED_OUT)?;
         match self
@@ -124,7 +125,7 @@ impl Connection {
         response
     }
 
-    /// Gives where the partition begins then. -1 stands for its end.
+    /// Deletes the records before offset `before`, and returns the new start offset. -1 means the partition's end.
     async fn trim(&self, topic: &str, partition: u32, before: i64) -> Result<Offset, Refusal> {
         let (_, stream) = find(&*self.broker.fresh().await?, topic, partition)?;
         let before = match before {

@@ -1,5 +1,6 @@
-//! A node that lags, or has just started, does not know the newest tokens and rights. Clients take a refusal as final, so the node
-//! catches up before it refuses somebody who says who it is.
+//! Catching up with the log before a client is rejected. A lagging or newly started node may lack the newest tokens and
+//! grants, and clients treat a rejection as final. The node therefore catches up before it rejects a client that
+//! presented credentials.
 
 use client::wire::Code;
 use credentials::TokenText;
@@ -11,10 +12,10 @@ use crate::codes::Refusal;
 use crate::limits::CATCH_UP_TIME_MAX;
 
 impl Doorkeeper {
-    /// Catches up if that is a token of a cluster, and unknown here.
+    /// Catches up with the log if `token` is a cluster token that this node does not know.
     ///
     /// # Errors
-    /// This node cannot catch up now.
+    /// Returns `unavailable` if the node cannot catch up in time.
     pub async fn catch_up_for_token(&self, token: Option<&str>) -> Result<(), Refusal> {
         match token.and_then(|text| TokenText::read(text.trim())) {
             Some(token) if known_token(&self.cluster.catalog(), &token).is_none() => self.catch_up().await,
@@ -22,10 +23,10 @@ impl Doorkeeper {
         }
     }
 
-    /// Catches up if somebody with credentials lacks that right here.
+    /// Catches up with the log if an authenticated client lacks the permission in this node's state.
     ///
     /// # Errors
-    /// This node cannot catch up now.
+    /// Returns `unavailable` if the node cannot catch up in time.
     pub async fn catch_up_for_right(&self, guest: &Guest, wish: &Wish<'_>) -> Result<(), Refusal> {
         match &guest.asker.caller {
             Some(caller) if !self.cluster.catalog().allows(Some(caller), wish) => self.catch_up().await,

@@ -1,4 +1,5 @@
-//! Who was refused at this node, or would be if credentials were required: so that nobody is locked out unseen. Bounded, whoever tries.
+//! A bounded record of the clients that this node rejected, or would reject if credentials were required. It lets
+//! operators see which clients are or would be locked out.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,46 +11,47 @@ use parking_lot::Mutex;
 
 use crate::limits::{REFUSALS_LOGGED_MAX, REFUSED_KEPT_MAX};
 
-/// How often a client that may do everything still is noted, at most.
+/// The minimum interval between records of the same anonymous client, while credentials are optional.
 const NOTED_AGAIN: Duration = Duration::from_secs(1);
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Bytes that are kept of why credentials were not taken.
+/// The maximum length of a recorded reason, in bytes.
 const WHAT_BYTES_MAX: usize = 300;
 
-/// What somebody asked for and did not get, or would not.
+/// A request that was rejected, or would be if credentials were required.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Attempt {
-    /// The principal.
+    /// The principal's name. Empty if the credentials were invalid.
     pub name: String,
-    /// From which host.
+    /// The client's host.
     pub from: String,
-    /// The right, or why the credentials were not taken.
+    /// The missing right, or the reason that the credentials were rejected.
     pub what: String,
-    /// Whether it was refused, and not only would be.
+    /// Whether the request was actually rejected.
     pub counts: bool,
 }
 
-/// How often, and when last.
+/// The number of occurrences of an attempt, and the time of the latest one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub count: u64,
     pub last: TimeMs,
 }
 
-/// All of them.
+/// The rejections recorded by this node. Each map has at most `REFUSED_KEPT_MAX` entries.
 #[derive(Default)]
 pub(crate) struct Refused {
     all: Mutex<BTreeMap<Attempt, Seen>>,
-    /// When somebody without credentials was last noted, by host and right.
+    /// The time at which an anonymous client was last recorded, by host and right.
     lately: Mutex<BTreeMap<(IpAddr, Right), Moment>>,
-    /// By principal: when its hour began, and how many of its refusals went into the log since.
+    /// For each principal, the start of its one-hour window and the number of its denied requests in that window.
     logged: Mutex<BTreeMap<String, (Moment, u32)>>,
 }
 
 impl Refused {
-    /// Whether one more request that will be refused may go into the log.
+    /// Counts a request that apply will deny, and returns whether the principal's hourly quota allows writing it to the
+    /// replicated log.
     pub fn may_be_logged(&self, principal: &str, now: Moment) -> bool {
         let mut logged = self.logged.lock();
         logged.retain(|_, (since, _)| now - *since < HOUR);
@@ -61,7 +63,8 @@ impl Refused {
         *count <= REFUSALS_LOGGED_MAX
     }
 
-    /// Whether it is time to note once more that somebody without credentials does this.
+    /// Returns whether an anonymous use of `right` from `host` should be recorded now. Limits recording to once per
+    /// `NOTED_AGAIN`.
     pub fn is_due(&self, host: IpAddr, right: Right, now: Moment) -> bool {
         let mut lately = self.lately.lock();
         if lately.get(&(host, right)).is_some_and(|last| now - *last < NOTED_AGAIN) {
@@ -74,7 +77,7 @@ impl Refused {
         true
     }
 
-    /// Credentials were not taken.
+    /// Records rejected credentials.
     pub fn credentials(&self, from: SocketAddr, cause: &str, counts: bool, now: TimeMs) {
         self.note(
             Attempt {
@@ -87,7 +90,7 @@ impl Refused {
         );
     }
 
-    /// Somebody has no right to something.
+    /// Records a missing permission.
     pub fn right(&self, asker: &Asker, wish: &Wish<'_>, counts: bool, now: TimeMs) {
         let host = asker
             .from
@@ -121,7 +124,7 @@ impl Refused {
         all.insert(attempt, Seen { count: 1, last: now });
     }
 
-    /// All that is kept, the latest first.
+    /// Returns all recorded attempts, most recent first.
     pub fn list(&self) -> Vec<(Attempt, Seen)> {
         let all = self.all.lock();
         let mut listed: Vec<_> = all.iter().map(|(attempt, seen)| (attempt.clone(), *seen)).collect();
@@ -130,7 +133,7 @@ impl Refused {
     }
 }
 
-/// Some of it is what somebody has sent.
+/// Truncates a reason, because it can contain client-supplied data.
 fn shortened(what: &str) -> String {
     what[..what.floor_char_boundary(WHAT_BYTES_MAX)].to_owned()
 }

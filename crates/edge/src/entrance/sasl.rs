@@ -1,4 +1,4 @@
-//! Signing in by SASL, as Kafka's clients do. The password is a token.
+//! SASL authentication for Kafka clients. The password is a token.
 
 use credentials::scram::{Exchange, Keys};
 use machine::{Caller, TimeMs};
@@ -6,14 +6,14 @@ use machine::{Caller, TimeMs};
 use super::{BEARER, Cause, Doorkeeper, Guest, Shown, holder_of};
 use crate::codes::Refusal;
 
-/// The mechanisms by name.
+/// The supported mechanisms, by name.
 pub(crate) const MECHANISMS: [(&str, Sasl); 3] = [
     ("PLAIN", Sasl::Plain),
     ("SCRAM-SHA-256", Sasl::ScramFirst),
     ("OAUTHBEARER", Sasl::Bearer),
 ];
 
-/// Which message comes next.
+/// The next expected SASL message.
 pub(crate) enum Sasl {
     /// RFC 4616.
     Plain,
@@ -24,20 +24,21 @@ pub(crate) enum Sasl {
 }
 
 impl Sasl {
-    /// A token itself goes over TLS only, unless it stays on this machine.
+    /// Returns whether the mechanism may be used on this connection. Mechanisms that send the token itself require TLS
+    /// or a loopback connection.
     pub fn is_safe_on(&self, shown: &Shown) -> bool {
         !matches!(self, Sasl::Plain | Sasl::Bearer) || shown.is_secure || shown.peer.ip().to_canonical().is_loopback()
     }
 }
 
-/// What came of a message.
+/// The result of processing a SASL message.
 pub(crate) enum SaslStep {
     Next(Sasl),
     Known(Guest),
 }
 
 impl Doorkeeper {
-    /// Takes a client's message, and gives the server's.
+    /// Processes a client's SASL message, and returns the next state and the server's response.
     pub fn sasl(&self, shown: &Shown, expected: Sasl, message: &[u8]) -> Result<(SaslStep, String), Refusal> {
         let step = self.sasl_step(shown, expected, &String::from_utf8_lossy(message));
         step.map_err(|cause| self.turn_away(shown, &cause))
@@ -50,7 +51,7 @@ impl Doorkeeper {
             self.by_authorization(shown, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
         };
         let ((caller, expires), answer) = match expected {
-            // The token says who it is, whatever the user name does.
+            // The token determines the principal, so the user name is ignored.
             Sasl::Plain => (by_token(message.splitn(3, '\0').nth(2))?, String::new()),
             Sasl::Bearer => {
                 let token = message
@@ -81,7 +82,7 @@ impl Doorkeeper {
                     };
                     Some((id, token, exchange.finish(message, &keys)?))
                 });
-                // The name is not told: somebody may have given the token as that.
+                // Do not log the user name, because the client may have put the token there.
                 let (id, token, answer) =
                     proven.ok_or("the SCRAM password is no token of the principal that the user name names")?;
                 let (caller, expires) = holder_of(*id, token, now)?;

@@ -1,5 +1,6 @@
-//! What one principal may have of a node at once, as it is set for the cluster, so that whoever asks without end does not slow the others. Those
-//! who show no credentials have a share for each host.
+//! Per-principal limits on connections, request rate and in-flight bytes, which keep one client from slowing down the
+//! others. The limits are cluster settings, and apply to each node separately. Anonymous clients have one quota per
+//! host.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,32 +16,32 @@ use super::Guest;
 use crate::codes::Refusal;
 use crate::limits::{ACCOUNTS_KEPT_MAX, SHARE_PAUSE, SHARE_WAIT_MAX};
 
-/// For so long a principal may ask faster than it may, after a pause.
+/// The burst allowance: after being idle, a principal may send this duration's worth of requests at once.
 const BURST: Duration = Duration::from_secs(1);
 
-/// Whose share it is.
+/// The owner of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Whose {
     Principal(String),
     Host(IpAddr),
 }
 
-/// What one has now.
+/// The current usage of one quota.
 #[derive(Debug, Clone, Copy, Default)]
 struct Account {
     connections: u64,
     bytes: u64,
-    /// When it has had no more than its share once more.
+    /// The time at which all requests admitted so far are paid off at the configured rate.
     next: Moment,
 }
 
-/// All shares.
+/// The usage of all quotas on this node.
 pub(crate) struct Shares {
     environment: Environment,
     accounts: Mutex<BTreeMap<Whose, Account>>,
 }
 
-/// What somebody has until this is dropped.
+/// Connections or bytes that count against a quota until this guard is dropped.
 pub(crate) struct Held {
     shares: Arc<Shares>,
     whose: Whose,
@@ -71,10 +72,10 @@ impl Shares {
         })
     }
 
-    /// A connection more; none is counted where nothing is set.
+    /// Acquires a permit for one connection. Returns `None` if no connection limit is set.
     ///
     /// # Errors
-    /// It has as many as it may.
+    /// Returns `overloaded` if the client has reached the limit.
     pub fn connect(self: &Arc<Self>, guest: &Guest, catalog: &Catalog) -> Result<Option<Held>, Refusal> {
         let Some(most) = limit(catalog, Setting::PrincipalConnections) else {
             return Ok(None);
@@ -96,10 +97,11 @@ impl Shares {
         }))
     }
 
-    /// Waits until it may ask for so much more.
+    /// Waits until the client's quota admits `requests` requests and `bytes` bytes. Returns a permit for the bytes if a
+    /// byte limit is set.
     ///
     /// # Errors
-    /// That would take too long.
+    /// Returns `overloaded` if the wait would exceed `SHARE_WAIT_MAX`.
     pub async fn ask(
         self: &Arc<Self>,
         guest: &Guest,
@@ -130,7 +132,7 @@ impl Shares {
         let (whose, bytes) = (whose(guest), bytes as u64);
         let until = self.environment.clock.now() + SHARE_WAIT_MAX;
         loop {
-            // One that is larger than all that it may have goes alone.
+            // Admit a request that exceeds the whole quota if nothing else is in flight.
             let has_room = self.with(&whose, |account| {
                 let has_room = account.bytes == 0 || account.bytes + bytes <= most;
                 account.bytes += if has_room { bytes } else { 0 };

@@ -1,4 +1,4 @@
-//! Framed requests and their answers.
+//! Request handlers for the binary client protocol.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::entrance::Guest;
 use crate::observe::Answered;
 use crate::successor;
 
-/// Answers, each with the correlation id of its request.
+/// Responses, each paired with the correlation id of its request.
 pub(super) type Answers = Vec<(u64, FromServer)>;
 
 impl Frames {
-    /// Gives what was asked to the cluster and waits for what came of it.
+    /// Executes a request or batch of commands, and returns the responses.
     pub(super) async fn answer(&self, asked: Asked, guest: &Guest) -> Answers {
         let received = self.router.observer.now();
         let (correlation, answered, measures) = match asked {
@@ -47,7 +47,8 @@ impl Frames {
         vec![(correlation, answered.unwrap_or_else(|refusal| error_answer(&refusal)))]
     }
 
-    /// The commands that the client has a right to, and the answers to the others: those do not reach the log.
+    /// Splits `commands` into the authorized commands and error responses for the rest. Denied commands never reach the
+    /// log.
     fn allowed(&self, mut commands: Commands, guest: &Guest) -> (Commands, Answers) {
         let (mut refused, mut is_allowed) = (Answers::new(), Vec::with_capacity(commands.requests.len()));
         let (catalog, caller) = (self.cluster.catalog(), guest.asker.caller.as_ref());
@@ -70,7 +71,7 @@ impl Frames {
         (commands, refused)
     }
 
-    /// Commands that came together go into the log together.
+    /// Submits a batch of commands as part of a single log entry.
     async fn submit(&self, commands: Commands, guest: &Guest, received: Moment) -> Answers {
         let Commands {
             correlations,
@@ -79,7 +80,7 @@ impl Frames {
         let catalog = self.cluster.catalog();
         let bytes = requests.iter().map(|request| request.payload.len()).sum();
         let shares = &self.doorkeeper.shares;
-        // Held until there is an answer.
+        // The permit is held until the responses are ready.
         let _share = match shares.ask(guest, (requests.len(), bytes), &catalog).await {
             Ok(share) => share,
             Err(refusal) => {
@@ -141,12 +142,13 @@ impl Frames {
                 | Decision::Registered(_)
                 | Decision::Answered(_)),
             ) => Err(codes::unexpected(&decision)),
-            // A session that was opened and never heard of is forgotten by itself: opening another harms nobody.
+            // Retrying is safe, because an unused session expires automatically.
             Err(error) => Err(Box::pin(self.redirect(error, true, 0)).await),
         }
     }
 
-    /// A read that no leader can confirm now is refused at once: the client asks again, here or elsewhere.
+    /// Reads one row. If no leader can confirm the read, it fails immediately and the client retries here or on another
+    /// node.
     async fn get(&self, get: Get, guest: &Guest) -> Result<FromServer, Refusal> {
         let wish = Wish::within(Right::Read, &get.application, &get.table);
         self.doorkeeper.require(guest, &wish)?;
@@ -169,7 +171,7 @@ impl Frames {
                 return self.cluster.read(read, consistency).await;
             }
             loop {
-                // What lies here is older than what clients have written in the cluster that this one takes over from.
+                // During a takeover, the local state may lack writes that clients made in the source cluster.
                 if catalog().cluster.service.is_behind() {
                     self.cluster.decided().await;
                 }
@@ -184,7 +186,7 @@ impl Frames {
         let answer = timeout(&self.environment, limit, asked).await;
         self.doorkeeper.require_still(guest, &wish)?;
         match answer {
-            // It may have been asked after the other cluster had taken over, and before this node knew.
+            // The read may have started after another cluster took over, but before this node learned of the takeover.
             Ok(Ok(_)) if catalog().cluster.service.successor().is_some() => Err(handed_over()),
             Ok(Ok(answer)) => match answer.value {
                 ReadValue::Document(document) => Ok(FromServer::Row(Row {
@@ -203,8 +205,8 @@ impl Frames {
         }
     }
 
-    /// What a client hears whose request was not answered: where to send it again, if it may do so. It waits a little
-    /// for a leader to be known, because a client that is told of none can only ask again.
+    /// Builds the error for a failed submission, with the leader's address if the client may retry. Waits briefly for a
+    /// leader to be known, because a client without an address could only poll.
     async fn redirect(&self, error: SubmitError, repeatable: bool, bytes: usize) -> Refusal {
         let leader: Option<NodeId> = match &error {
             SubmitError::NotLeader { leader } => *leader,
@@ -215,7 +217,7 @@ impl Frames {
             | SubmitError::DiskFull(_)
             | SubmitError::Unavailable(_) => return codes::of_submit(&error),
         };
-        // An unknown outcome stays one, whatever is known of the leader: the client must not take it for undone.
+        // An unknown outcome must stay unknown, so that the client never assumes that the request had no effect.
         let in_doubt = matches!(error, SubmitError::OutcomeUnknown(_));
         let limit = self.limits.hold_max.min(Duration::from_millis(LEADER_WAIT_MS_MAX));
         let _ = timeout(&self.environment, limit, self.cluster.decided()).await;
@@ -238,7 +240,7 @@ fn handed_over() -> Refusal {
     )
 }
 
-/// The status that an answer would have over HTTP.
+/// Returns the equivalent HTTP status of a response.
 fn status_of(answered: &Result<FromServer, Refusal>) -> u16 {
     match answered {
         Ok(_) => 200,

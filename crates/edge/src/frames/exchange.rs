@@ -1,4 +1,5 @@
-//! The loop of one framed connection: answers out, requests in, until one side ends it.
+//! The event loop of a binary protocol connection. It reads requests and writes responses until either side closes the
+//! connection.
 
 use std::future::Future;
 use std::io;
@@ -21,17 +22,18 @@ use crate::codes::Refusal;
 use crate::entrance::Guest;
 use crate::limits;
 
-/// What the loop does with the connection.
+/// The state of the connection's input side.
 enum Reading {
-    /// Takes requests.
+    /// The connection accepts requests.
     Open,
-    /// The node stops, or another cluster has taken over: requests that still come are declined, and those that run are answered.
+    /// The node is stopping, or another cluster has taken over. New requests are rejected, and in-flight requests
+    /// complete.
     Stopping,
-    /// Reads no more; what is said at the end, if anything, is said after the last answer.
+    /// The input has ended. The error, if any, is sent after the last response.
     Ended(Option<Refusal>),
 }
 
-/// Sees a connection that stands still.
+/// A watchdog that detects a stalled or idle connection.
 struct Patience<'a> {
     frames: &'a Frames,
     tick: BoxFuture<'static, ()>,
@@ -41,7 +43,7 @@ struct Patience<'a> {
 }
 
 impl Frames {
-    /// Answers requests until the client or the node ends the connection.
+    /// Serves requests until the client or the node closes the connection.
     pub(super) async fn exchange(&self, pipe: &mut Pipe, guest: &Guest) -> Result<(), String> {
         let mut together = Together::of(guest.asker.caller.clone().map(Arc::new));
         let mut running = FuturesUnordered::new();
@@ -95,7 +97,7 @@ impl Frames {
         .await
     }
 
-    /// Takes requests that have come, at most `free` of them; false when there was nothing to take.
+    /// Reads and starts at most `free` available requests. Returns false if there was no input to process.
     fn take(
         &self,
         context: &mut Context<'_>,
@@ -154,7 +156,8 @@ impl Frames {
 }
 
 impl Reading {
-    /// Called when every request was answered: the connection's last word, and how it ended, if it ends.
+    /// Queues the final frame and returns the connection's result, or returns `None` if the connection stays open. Call
+    /// this only after every request has been answered.
     fn farewell(&self, pipe: &mut Pipe) -> Option<Result<(), String>> {
         match self {
             Reading::Open => None,
@@ -194,8 +197,8 @@ impl<'a> Patience<'a> {
         clock.sleep_until(clock.now() + frames.limits.frame_time_max.max(limits::TICK_MIN))
     }
 
-    /// Ready, with the reason, when the connection has stood still for too long: in the middle of a frame, or with
-    /// nothing to do. Answers that nobody takes are the stream's to see.
+    /// Completes with a reason if the connection has stalled mid-frame or has been idle for too long. The underlying
+    /// stream detects a client that does not read its responses.
     fn poll(&mut self, context: &mut Context<'_>, pipe: &mut Pipe, nothing_runs: bool) -> Poll<String> {
         while Pin::new(&mut self.tick).poll(context).is_ready() {
             self.tick = Patience::next_tick(self.frames);
@@ -203,7 +206,7 @@ impl<'a> Patience<'a> {
             let no_write = pipe.writes == self.writes;
             let no_read = pipe.reads == self.reads;
             (self.reads, self.writes) = (pipe.reads, pipe.writes);
-            // It is not read before its answers are taken.
+            // Pending output pauses reading, so the connection does not count as idle.
             if pipe.unwritten() > 0 {
                 self.idle_ticks = 0;
                 continue;

@@ -1,7 +1,7 @@
-//! The framed client protocol: many commands in flight on one connection, answered in any order.
+//! The binary client protocol. A connection can have many commands in flight, and their responses arrive in any order.
 //!
-//! One task serves a connection. It reads what has come, gives every command to the cluster, and writes whatever
-//! answers are ready at once: a round of the log that answers a thousand commands costs one wake-up and one write.
+//! One task serves each connection. It reads the available requests, submits them to the cluster, and writes all ready
+//! responses at once. A log round that completes a thousand commands therefore costs one wake-up and one write.
 
 mod answer;
 mod exchange;
@@ -30,18 +30,18 @@ use crate::stop::Stop;
 use crate::successor;
 use pipe::Pipe;
 
-/// How often the credentials of a client are looked at that is joined with another cluster.
+/// The interval for rechecking the credentials of a client whose connection is proxied to another cluster.
 const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// The correlation id of what concerns the whole connection.
+/// The correlation id of frames that apply to the whole connection.
 const CONNECTION: u64 = 0;
 
-/// What the kinds of requests are called where routes are.
+/// The route labels of the request types, for metrics and traces.
 const SUBMIT: &str = "frames/submit";
 const OPEN_SESSION: &str = "frames/open_session";
 const GET: &str = "frames/get";
 
-/// Serves connections of the framed protocol.
+/// The server for the binary client protocol.
 pub(crate) struct Frames {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
@@ -51,7 +51,7 @@ pub(crate) struct Frames {
     stopping: Stop,
     binary: String,
     is_gateway: bool,
-    /// What is counted of commands, of sessions, and of reads.
+    /// The metrics for commands, session requests and reads.
     submits: Arc<RouteMeasures>,
     sessions: Arc<RouteMeasures>,
     gets: Arc<RouteMeasures>,
@@ -81,10 +81,10 @@ impl Frames {
         }
     }
 
-    /// Serves a connection whose magic has been read.
+    /// Serves a connection whose magic bytes have been read.
     ///
     /// # Errors
-    /// Why it ended before the client ended it, for the log.
+    /// Returns the reason, for logging, if the connection ended before the client closed it.
     pub async fn serve(&self, stream: Box<dyn Stream>, shown: Shown) -> Result<(), String> {
         let mut pipe = Pipe::new(stream);
         let greeted = match timeout(
@@ -103,7 +103,8 @@ impl Frames {
                 let catalog = self.cluster.catalog();
                 match catalog.cluster.service.successor() {
                     Some(fence) => {
-                        // What its certificate says goes along; else it would be taken for this node.
+                        // Forward the identity from the client's certificate. Otherwise the successor would treat the
+                        // client as this node.
                         let own = hello.token.take().filter(|token| !entrance::is_passed_on(&token.0));
                         let said = || Secret(entrance::in_place_of_token(&guest.asker));
                         hello.token = Some(own.unwrap_or_else(said));
@@ -114,12 +115,14 @@ impl Frames {
             }
             Err(reason) => Err(reason),
         };
-        // What is still to be written says why the connection ends; a peer that does not read it has had its time.
+        // The remaining output explains why the connection ends. The timeout bounds the wait for a peer that does not
+        // read it.
         let _ = timeout(&self.environment, self.limits.frame_time_max, pipe.close()).await;
         ended
     }
 
-    /// A client that was told where another cluster serves goes there by itself. One that cannot is joined with it.
+    /// Proxies the connection to the successor cluster if the client sends more data. A client that can follow the
+    /// redirect in the handshake disconnects instead.
     async fn lead_on(&self, mut pipe: Pipe, (hello, guest): (Hello, &Guest), fence: &Fence) -> Result<(), String> {
         let more = {
             let more = pin!(timeout(&self.environment, self.limits.idle_time_max, pipe.more()));
@@ -151,7 +154,8 @@ impl Frames {
         self.cluster.catalog().cluster.service.successor().is_some()
     }
 
-    /// Ends when the node stops, or what the client has shown here is good no more: the other cluster never sees its certificate.
+    /// Completes when the node stops or the client's credentials become invalid. This node must check them, because the
+    /// successor never sees the client's certificate.
     async fn while_fresh(&self, guest: &Guest) {
         let fresh = async {
             while self.doorkeeper.require_fresh(guest).is_ok() {
@@ -186,7 +190,7 @@ impl Frames {
         Err(refusal.0.detail)
     }
 
-    /// A gateway leaves it to those behind it who may come in.
+    /// Authenticates and authorizes a handshake. A gateway leaves authorization to the upstream cluster.
     async fn let_in(&self, hello: &Hello, shown: &Shown) -> Result<(HelloAnswer, Guest), Refusal> {
         let token = hello.token.as_ref().map(|token| token.0.as_str());
         if self.is_gateway {
@@ -235,7 +239,7 @@ impl Frames {
                 ),
             ));
         }
-        // Behind a gateway clients need not know where the nodes are.
+        // A gateway does not redirect its clients to the upstream nodes.
         let successor = catalog.cluster.service.successor().filter(|_| !self.is_gateway);
         let members = match successor {
             Some(fence) => fence.addresses.clone(),
@@ -251,7 +255,7 @@ impl Frames {
         let recoveries = &catalog.cluster.members.recoveries;
         Ok(HelloAnswer {
             version,
-            // A client of a cluster that this one has taken over from goes on as one.
+            // Echo the client's cluster id, so that a client of a predecessor cluster accepts this node.
             cluster: hello.cluster.unwrap_or(status.cluster.0),
             node: status.node.0,
             binary: self.binary.clone(),
@@ -263,10 +267,10 @@ impl Frames {
     }
 }
 
-/// A refusal of a whole connection, as its first and only frame.
+/// Encodes the rejection of a connection as its first and only frame.
 pub(crate) fn bare(refusal: &Refusal) -> Vec<u8> {
     let mut frame = Vec::new();
-    // A short text fits into a frame; were it not to, the connection would end without a word.
+    // A short message always fits in a frame. If encoding failed, the connection would close without an explanation.
     let _ = error_answer(refusal).encode(CONNECTION, &mut frame);
     frame
 }

@@ -1,4 +1,4 @@
-//! Frames in and out of one connection's bytes.
+//! Buffered reading and writing of frames on a connection.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -13,27 +13,28 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use crate::limits;
 
-/// Bytes of the output buffer that are kept for the next answers.
+/// The output buffer capacity that is retained after a flush, in bytes.
 const OUTPUT_BYTES_KEPT: usize = 256 << 10;
 
-/// Bytes of the input buffer with which it is still worth reading.
+/// The minimum free space in the input buffer for a read. With less, more is allocated.
 const INPUT_BYTES_LEFT_MIN: usize = 4 << 10;
 
-/// A connection with what has been read and not understood yet, and what is to be written.
+/// A connection with its unparsed input and pending output.
 pub(super) struct Pipe {
     stream: Box<dyn Stream>,
     input: BytesMut,
     output: Vec<u8>,
     written: usize,
-    /// Counts what was read and written, so that a standstill can be seen without looking at the clock each time.
+    /// Counters of reads and writes, which let the watchdog detect a stall without reading the clock for every
+    /// operation.
     pub reads: u64,
     pub writes: u64,
 }
 
-/// Why no frame can be read.
+/// An error that occurred while reading a frame.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The bytes are none.
+    /// The input is not a valid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// The connection failed.
@@ -53,34 +54,34 @@ impl Pipe {
         }
     }
 
-    /// A frame that is there in full.
+    /// Removes and returns the next frame from the input buffer, if it is complete.
     pub fn take_frame(&mut self) -> Result<Option<RawFrame>, FrameError> {
         decode(&mut self.input)
     }
 
-    /// Whether the beginning of a frame is there.
+    /// Returns whether the input buffer contains the start of a frame.
     pub fn has_partial_frame(&self) -> bool {
         !self.input.is_empty()
     }
 
-    /// Bytes that wait to be written.
+    /// Returns the number of bytes waiting to be written.
     pub fn unwritten(&self) -> usize {
         self.output.len() - self.written
     }
 
-    /// Reads what there is, once; 0 at the end.
+    /// Reads once into the input buffer. Returns the number of bytes read, or 0 at the end of the stream.
     pub fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        // Requests in flight share the memory they were read into, so it is used up before there is more of it.
+        // In-flight requests share the buffer that they were read into, so fill it before allocating a new one.
         if self.input.capacity() - self.input.len() < INPUT_BYTES_LEFT_MIN {
             self.input.reserve(limits::INPUT_BYTES);
         }
-        // Nothing is lost when this future is dropped: it holds nothing between two polls.
+        // Dropping this future is safe, because it holds no state between polls.
         let count = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))?;
         self.reads += 1;
         Poll::Ready(Ok(count))
     }
 
-    /// Waits for more; gives how many bytes have come, which are none at the end.
+    /// Waits until input is available, and returns its size in bytes, or 0 at the end of the stream.
     pub async fn more(&mut self) -> io::Result<usize> {
         match self.input.len() {
             0 => poll_fn(|context| self.poll_fill(context)).await,
@@ -88,17 +89,18 @@ impl Pipe {
         }
     }
 
-    /// The connection, and what has come and was not understood yet.
+    /// Returns the stream and its unparsed input.
     pub fn into_parts(self) -> (Box<dyn Stream>, BytesMut) {
         (self.stream, self.input)
     }
 
-    /// Puts an answer behind those that wait.
+    /// Appends a response to the output buffer.
     pub fn push(&mut self, correlation: u64, answer: &FromServer) {
         let Err(error) = answer.encode(correlation, &mut self.output) else {
             return;
         };
-        // Replies are limited far below a frame: were one too long all the same, the client must hear something.
+        // Replies are limited to far less than the frame size. If one is too large anyway, the client still needs a
+        // response.
         let instead = FromServer::Error(ErrorAnswer {
             code: Code::Internal,
             detail: format!("the answer does not fit: {error}; it was applied, read its effects from the state"),
@@ -109,7 +111,7 @@ impl Pipe {
         }
     }
 
-    /// Writes until all is written or the connection takes no more.
+    /// Writes until the output buffer is empty or the stream would block.
     pub fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.output.len() {
             let written = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output[self.written..]))?;
@@ -127,12 +129,12 @@ impl Pipe {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
-    /// Writes all that waits.
+    /// Writes all pending output.
     pub async fn flush(&mut self) -> io::Result<()> {
         poll_fn(|context| self.poll_write(context)).await
     }
 
-    /// The next frame; none when the client ended the connection.
+    /// Returns the next frame, or `None` if the client has closed the connection.
     pub async fn next_frame(&mut self) -> Result<Option<RawFrame>, Error> {
         loop {
             if let Some(frame) = self.take_frame()? {
@@ -144,8 +146,8 @@ impl Pipe {
         }
     }
 
-    /// Writes all that waits and says that no more will come; then reads what the client had under way, so that the
-    /// system does not throw away, unread, what was just written.
+    /// Writes all pending output and shuts down the write side. Then drains the input, because closing a socket with
+    /// unread data may discard the output that was just written.
     pub async fn close(&mut self) -> io::Result<()> {
         self.flush().await?;
         poll_fn(|context| Pin::new(&mut self.stream).poll_shutdown(context)).await?;

@@ -1,28 +1,28 @@
-//! Which requests of a connection go to the cluster together: commands that have come one behind the other.
+//! Batching of consecutive commands from one connection.
 //!
-//! One of them would be answered no sooner alone, since the driver packs all that waits into one entry anyway. Together
-//! they cost one task, one message and one wake-up.
+//! Batching adds no latency, because the driver combines all waiting commands into one entry anyway. A batch costs only
+//! one task, one message and one wake-up.
 
 use std::sync::Arc;
 
 use client::wire::frames::{FromClient, Get, Submit};
 use machine::{Caller, Claim, Request, Sequence, SessionId, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX};
 
-/// What is given to the cluster at once, with the correlation ids of its answers.
+/// A unit of work that is submitted to the cluster, with the correlation ids of its responses.
 pub(super) enum Asked {
-    /// Commands that all carry a claim, or none of which does.
+    /// A batch of commands. Either all of them have an idempotency key, or none has.
     Together(Commands),
-    /// A command that is larger than the log takes, and why.
+    /// A command that exceeds the log's size limit, with the error message.
     TooLarge(u64, String),
-    /// A session.
+    /// A request to open a session.
     OpenSession(u64),
     /// A read of one row.
     Get(u64, Get),
-    /// A Hello behind the first frame.
+    /// A `Hello` received after the handshake.
     SecondHello(u64),
 }
 
-/// Commands; a correlation id for each.
+/// A batch of commands. `correlations[i]` is the correlation id of `requests[i]`.
 #[derive(Default)]
 pub(super) struct Commands {
     pub correlations: Vec<u64>,
@@ -30,7 +30,7 @@ pub(super) struct Commands {
 }
 
 impl Asked {
-    /// How many answers it will have.
+    /// Returns the number of responses that this job produces.
     pub fn answers(&self) -> usize {
         match self {
             Asked::Together(commands) => commands.requests.len(),
@@ -39,7 +39,7 @@ impl Asked {
     }
 }
 
-/// Commands that have come, and were not given to the cluster yet.
+/// A buffer of commands that have been received but not yet submitted.
 #[derive(Default)]
 pub(super) struct Together {
     commands: Commands,
@@ -48,7 +48,7 @@ pub(super) struct Together {
 }
 
 impl Together {
-    /// For the commands of that caller, whose name takes room in an entry too.
+    /// Creates a batcher for `caller`, whose identity counts towards the size of each command.
     pub fn of(caller: Option<Arc<Caller>>) -> Together {
         Together {
             caller,
@@ -56,7 +56,7 @@ impl Together {
         }
     }
 
-    /// Takes a request in, and gives what must not wait for more.
+    /// Adds a request, and returns the jobs that must be started now.
     pub fn add(&mut self, correlation: u64, request: FromClient) -> impl Iterator<Item = Asked> + use<> {
         let (before, now) = match request {
             FromClient::Submit(submit) => self.add_command(correlation, request_of(submit, self.caller.clone())),
@@ -74,7 +74,7 @@ impl Together {
         let requests = &self.commands.requests;
         let bytes = request.encoded_bytes_max();
         let full = requests.len() == TOGETHER_COMMANDS_MAX || self.bytes + bytes > TOGETHER_BYTES_MAX;
-        // A command without a claim is never sent again, whatever may be said of those with one.
+        // Do not mix commands with and without an idempotency key, because only those with a key can be retried.
         let first = requests.first();
         let other = first.is_some_and(|first| first.claim.is_some() != request.claim.is_some());
         let before = if full || other { self.give() } else { None };
@@ -84,7 +84,7 @@ impl Together {
         (before, None)
     }
 
-    /// What has come and was not given yet.
+    /// Removes and returns the buffered commands, if there are any.
     pub fn give(&mut self) -> Option<Asked> {
         self.bytes = 0;
         let commands = std::mem::take(&mut self.commands);
@@ -129,7 +129,7 @@ mod tests {
         })
     }
 
-    /// How many requests are given together, for requests that come one behind the other.
+    /// Returns the sizes of the jobs that a sequence of requests produces.
     fn given(requests: impl IntoIterator<Item = FromClient>) -> Vec<usize> {
         let mut together = Together::default();
         let mut given = Vec::new();

@@ -1,4 +1,4 @@
-//! `/v1/access`: whether credentials are required, who asks, who may do what, and who was refused.
+//! `/v1/access`: the authentication requirement, the caller's identity, permission checks and rejected clients.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
 problems!(pub(super) ChangeProblems: WRITE, &[Code::ChangeRefused]);
 
-/// Who you are, and whether that counts
+/// Show the caller's identity and whether credentials are required
 #[utoipa::path(
     get, path = "/v1/access", tag = "access", operation_id = "show_access",
     responses((status = 200, description = "As the node knows you.", body = AccessInfo), ShowProblems),
@@ -41,9 +41,10 @@ pub(super) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     }))
 }
 
-/// Require credentials, or no longer
+/// Enable or disable required authentication
 ///
-/// Until they are, everybody may do everything. `GET /v1/access/refused` lists whom each node would refuse.
+/// While credentials are not required, every client may perform every operation. `GET /v1/access/refused` lists the
+/// clients that a node would reject.
 #[utoipa::path(
     put, path = "/v1/access", tag = "access", operation_id = "change_access",
     request_body(content = AccessRequest, description = "Whether they are.", example = json!({"required": true})),
@@ -57,7 +58,7 @@ pub(super) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result
     change(&api, request, ChangeAccess::Require { credentials }).await
 }
 
-/// Whether somebody may do something, and why
+/// Check whether a principal has a permission, and through which grant
 #[utoipa::path(
     get, path = "/v1/access/check", tag = "access", operation_id = "check_access",
     params(AccessCheckParameters),
@@ -73,7 +74,7 @@ pub(super) async fn check(
     let mut words = parameters.right.split_whitespace();
     let right = words.next().and_then(machine::Right::read);
     let right = right.unwrap_or(machine::Right::See);
-    // What is not named is meant as a whole.
+    // An omitted resource name defaults to `*`.
     let mut name = |place: usize| words.next().or((place < right.names()).then_some("*"));
     let (of, what) = (name(0), name(1));
     let wish = Wish { right, of, what };
@@ -114,9 +115,10 @@ impl Parameters for AccessCheckParameters {
     const NAMES: &'static [&'static str] = &["principal", "right", "groups"];
 }
 
-/// Who was refused at this node
+/// List the clients that this node rejected
 ///
-/// And who would be if credentials were required: look here before they are. Each node has its own list, since its start.
+/// The list includes the clients that would be rejected if credentials were required, so check it before you require
+/// them. Each node has its own list, which is reset when the node restarts.
 #[utoipa::path(
     get, path = "/v1/access/refused", tag = "access", operation_id = "list_refused",
     responses((status = 200, description = "The latest first.", body = RefusedList), ShowProblems),
@@ -136,10 +138,10 @@ pub(super) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
     })
 }
 
-/// Say that the administrators' credentials are lost
+/// Report that the administrators' credentials are lost
 ///
-/// Asked for with the secret of a member's data directory. Once the owners of a majority of the voters have, within an hour, the owner of any makes
-/// an administrator anew, with `POST /v1/tokens`.
+/// Authenticate with the owner secret from a member's data directory. After the owners of a majority of the voters have
+/// sent this request within one hour, the owner of any member can create a new administrator with `POST /v1/tokens`.
 #[utoipa::path(
     post, path = "/v1/access/recover", tag = "access", operation_id = "recover_access",
     responses((status = 200, description = "Who has said it.", body = AccessRecovery), ChangeProblems),
@@ -160,7 +162,7 @@ pub(super) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Re
         .await
 }
 
-/// Brings a change of who may do what into the log.
+/// Proposes a change to tokens, roles or the authentication requirement.
 pub(super) async fn change(api: &Api, request: Forward, asked: ChangeAccess) -> Result<Response, Refusal> {
     let answer = |index: machine::Index| AccessChanged { index: index.0 };
     api.done(request, Body::ChangeAccess(asked), true, answer).await

@@ -24,7 +24,7 @@ use crate::codes::{self, Refusal};
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::Unavailable]);
 
-/// All applications
+/// List applications
 #[utoipa::path(
     get, path = "/v1/apps", tag = "applications", operation_id = "list_applications",
     responses((status = 200, description = "By name.", body = ApplicationList), ListProblems),
@@ -41,10 +41,10 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Application
     }))
 }
 
-/// One application
+/// Show an application
 ///
-/// Its versions with their manifests, the active version, and the running change. Archived versions are omitted unless `version`
-/// names one.
+/// Returns the application's versions with their manifests, the active version, and the running change. Archived
+/// versions are omitted unless `version` names one.
 #[utoipa::path(
     get, path = "/v1/apps/{app}", tag = "applications", operation_id = "show_application",
     params(
@@ -147,7 +147,7 @@ pub(super) fn info(catalog: &Catalog, name: &str, application: &Application) -> 
     }
 }
 
-/// It was one when it was planned.
+/// Returns the version's `config`. It was validated as a JSON object when the version was planned.
 fn show_config(contract: Option<&Contract>) -> serde_json::Map<String, serde_json::Value> {
     let config = contract.and_then(|contract| json::parse_object(&contract.config).ok());
     config.unwrap_or_default()
@@ -196,7 +196,7 @@ fn show_manifest(manifest: &Manifest, contract: Option<&Contract>) -> wire::Mani
         tables: manifest.tables.iter().map(show_table).collect(),
         streams: manifest.streams.iter().map(stream).collect(),
         expected_differences: differences(contract),
-        // They stand beside it.
+        // Moves and config are returned in separate fields of `VersionInfo`.
         moves: Vec::new(),
         config: serde_json::Map::new(),
     }
@@ -219,7 +219,7 @@ fn schemas(command: &str, contract: Option<&Contract>) -> Vec<wire::SchemaSpec> 
         .map(|schema| wire::SchemaSpec {
             version: schema.version,
             file: None,
-            // It was one when it was planned.
+            // The schema was validated as JSON when the version was planned.
             schema: json::parse(&schema.schema).unwrap_or_default(),
         })
         .collect()
@@ -239,7 +239,7 @@ fn show_stream(name: &str, events: Option<&EventContract>) -> wire::StreamSpec {
     }
 }
 
-/// Its indexes stand beside it: see [`show_indexes`].
+/// Converts a table to its wire form. Its indexes are returned separately by [`show_indexes`].
 pub(super) fn show_table(table: &TableSpec) -> wire::TableSpec {
     wire::TableSpec {
         name: table.name.clone(),
@@ -249,7 +249,7 @@ pub(super) fn show_table(table: &TableSpec) -> wire::TableSpec {
     }
 }
 
-/// By table.
+/// Returns the secondary indexes, by table name.
 pub(super) fn show_indexes(contract: Option<&Contract>) -> BTreeMap<String, Vec<wire::IndexSpec>> {
     let mut indexes = BTreeMap::<String, Vec<wire::IndexSpec>>::new();
     for index in contract.into_iter().flat_map(|contract| &contract.indexes) {
@@ -260,7 +260,7 @@ pub(super) fn show_indexes(contract: Option<&Contract>) -> BTreeMap<String, Vec<
 }
 
 fn show_index(index: &TableIndex) -> wire::IndexSpec {
-    // The slash is put back where one is read.
+    // Strip the leading slash, which `indexes_of` restores when it parses a manifest.
     let field = |pointer: &String| match pointer.strip_prefix('/') {
         Some(field) if !field.starts_with('/') => field.to_owned(),
         Some(_) | None => pointer.clone(),
@@ -285,10 +285,10 @@ fn indexes_of(table: &wire::TableSpec) -> impl Iterator<Item = TableIndex> {
     })
 }
 
-/// What a manifest promises beside what stands in the log's; none: nothing.
+/// Extracts the parts of a manifest that the log stores as a contract. Returns `None` if the contract would be empty.
 ///
 /// # Errors
-/// What cannot be read, for people.
+/// Returns a human-readable message if one of those parts is invalid.
 pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract>, String> {
     let of_command = |command: &wire::CommandSpec| {
         let name = command.name.clone();
@@ -313,7 +313,7 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
         .iter()
         .filter(|stream| stream.event_version != EVENT_VERSION_FIRST);
     let contract = Contract {
-        // Which version runs the programs is decided where the plan is applied.
+        // Apply chooses the version that runs the programs when it applies the plan.
         transform: None,
         upcasts: manifest.commands.iter().flat_map(of_command).collect(),
         events: EventContract {
@@ -356,7 +356,7 @@ fn schemas_of(command: &wire::CommandSpec) -> impl Iterator<Item = CommandSchema
     })
 }
 
-/// A manifest as the log has it. Whether it holds together is the machine's to say.
+/// Converts a manifest to the form stored in the log. The state machine validates it.
 pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
     let names = |named: Vec<Named>| named.into_iter().map(|named| named.name).collect();
     Manifest {

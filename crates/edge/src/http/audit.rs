@@ -35,7 +35,8 @@ impl Rejection<'_> {
     /// Records the rejection, unless the request names no valid operation or the principal has used up its quota.
     ///
     /// # Errors
-    /// There is no leader, or apply did not reject the entry. The client must get this error instead of the rejection.
+    /// Returns an error if there is no leader, or if apply did not reject the entry. The client must get this error
+    /// instead of the rejection.
     pub async fn record(self, api: &Api) -> Result<(), Refusal> {
         let Rejection {
             operation,

@@ -1,5 +1,5 @@
-//! `POST /v1/apps/{app}/blobs`, and `GET …/tables/{table}/rows/{key}/blobs/{field}`: values of any bytes, sent to the application in pieces, and
-//! read in pieces.
+//! `POST /v1/apps/{app}/blobs` and `GET …/tables/{table}/rows/{key}/blobs/{field}`: large binary values, which are sent
+//! to the application and read back in chunks.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::limits::PIECE_BYTES;
 use crate::router::Work;
 use client::wire::limits::BLOB_BYTES_MAX;
 
-/// The application's table of pieces.
+/// The application table that stores the chunks.
 pub(super) const PIECES: &str = "pieces";
 /// The field of a collection's row that references the document's file.
 const DOCUMENT_FILE: &str = "/value";
@@ -34,10 +34,11 @@ const DOCUMENT_FILE: &str = "/value";
 problems!(StoreProblems: WRITE, CALL, &[Code::UnknownApplication, Code::UnknownCommand, Code::ServedElsewhere]);
 problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);
 
-/// Store a large value
+/// Upload a blob
 ///
-/// The cluster takes up to 16 MiB of any bytes, and answers with a reference to them for a command to name. They go after an hour unless the
-/// application keeps them. Its manifest needs the command `piece` and the table `pieces`.
+/// Stores up to 16 MiB of arbitrary bytes, and returns a reference that a command can use. The blob expires after an
+/// hour unless the application retains it. The application's manifest must declare the command `piece` and the table
+/// `pieces`.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/blobs", tag = "commands", operation_id = "store_blob",
     params(("app" = String, Path, description = "The application's name.", example = "resources")),
@@ -50,7 +51,7 @@ pub(super) async fn store(
     request: Request,
 ) -> Result<Json<Blob>, Refusal> {
     let mut headers = request.headers().clone();
-    // Each body is a value of its own, whatever command is to name it.
+    // Ignore the session headers. Each upload is a separate blob, independent of the command that later references it.
     for name in [SESSION_HEADER, SEQUENCE_HEADER] {
         headers.remove(name);
     }
@@ -60,9 +61,9 @@ pub(super) async fn store(
     Ok(Json(upload.blob))
 }
 
-/// Read a large value
+/// Download a blob
 ///
-/// The bytes that a field of a row refers to.
+/// Returns the content of the blob that a field of a row references.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}", tag = "reads", operation_id = "get_blob",
     params(
@@ -96,14 +97,14 @@ pub(super) async fn read_field(
         let why = format!("the row's document refers to no large value in its field {field:?}");
         return Err(Refusal::new(Code::RowNotFound, why).at(Index(answer.index)));
     };
-    // One whose pieces have gone is told before the answer begins.
+    // Read the first chunk now, so that a missing blob is reported before the response starts.
     read(&api, application.clone(), &blob, 0)
         .await
         .map_err(|error| Refusal::new(Code::RowNotFound, error.to_string()).at(Index(answer.index)))?;
     Ok(self::answer(api, &application, blob).into_response())
 }
 
-/// Refuses a form, whose parts would be kept with all that stands between them.
+/// Rejects a multipart form, which would otherwise be stored together with its boundaries and part headers.
 fn check_media(headers: &HeaderMap) -> Result<(), Refusal> {
     let media = headers
         .get(header::CONTENT_TYPE)
@@ -135,7 +136,7 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// Reads and names the body of a request. It stores nothing.
+    /// Reads the request body and assigns it an upload name. It stores nothing.
     pub async fn receive(
         api: &Api,
         application: &str,
@@ -162,7 +163,7 @@ impl Upload {
         };
         let bytes = request.body;
         let media = headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok());
-        // What curl says when it is not told.
+        // Ignore the content type that curl sends by default.
         let media = media.filter(|media| *media != "application/x-www-form-urlencoded");
         let blob = Blob {
             media: media.unwrap_or("application/octet-stream").to_owned(),
@@ -175,7 +176,7 @@ impl Upload {
 
     /// Stores the chunks. They expire after an hour unless a write references them.
     pub async fn store(&self, api: &Arc<Api>, application: &str, headers: &HeaderMap) -> Result<(), Refusal> {
-        // Session and sequence are those of the write that names them.
+        // The session and sequence number belong to the write that references the chunks.
         let mut inner_headers = headers.clone();
         for name in [SESSION_HEADER, SEQUENCE_HEADER] {
             inner_headers.remove(name);
@@ -252,7 +253,7 @@ async fn require_own_session(api: &Api, application: &str, claim: Claim, request
     }
 }
 
-/// Says of an application that takes no large values what it lacks.
+/// Adds a hint to the error if the application does not support blobs.
 fn without_pieces(mut refusal: Refusal) -> Refusal {
     if refusal.0.code == Code::UnknownCommand {
         refusal.0.detail +=
@@ -261,7 +262,7 @@ fn without_pieces(mut refusal: Refusal) -> Refusal {
     refusal
 }
 
-/// A value as the body of an answer. A browser that is led there saves it, and runs nothing of it.
+/// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.
 pub(super) fn answer(api: Arc<Api>, application: &str, value: Blob) -> impl IntoResponse {
     let media = HeaderValue::try_from(&value.media);
     let media = media.unwrap_or(HeaderValue::from_static("application/octet-stream"));
@@ -292,7 +293,7 @@ async fn read(api: &Api, application: String, value: &Blob, place: u32) -> Resul
         table: PIECES.to_owned(),
         key: format!("{}/{place:08x}", value.upload).into(),
     };
-    // The row that names them was read here.
+    // A stale read is sufficient, because the row that references the chunks was read on this node.
     match api.read(read, machine::Consistency::Stale).await {
         Ok(answer) => match answer.value {
             ReadValue::Document(Some(piece)) => Ok(piece),

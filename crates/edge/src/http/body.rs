@@ -1,4 +1,4 @@
-//! Bodies of requests, read whole and within their limits.
+//! Buffering of request bodies, with size and time limits.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -21,18 +21,17 @@ pub(super) const PLAIN_JSON: [&str; 4] = [
     "application/x-www-form-urlencoded",
 ];
 
-/// What a path takes as its body.
+/// The body format that a route accepts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Media {
     /// One JSON value.
     Json,
-    /// One JSON object on each line.
+    /// One JSON object per line.
     Lines,
 }
 
-/// Refuses a body that is announced as something else than the path takes. What says nothing, and what programs say
-/// when they are not told what they send (curl's forms, a browser's text), is taken for the right thing: whether it is
-/// shows when it is read.
+/// Rejects a body whose `Content-Type` the route does not accept. A JSON route also accepts a missing type and the
+/// defaults of curl and browsers, and leaves validation to the parser.
 pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), Refusal> {
     let Some(announced) = headers.get(header::CONTENT_TYPE) else {
         return match media {
@@ -49,7 +48,7 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), Refus
             "application/x-ndjson",
             "application/ndjson",
             "application/jsonl",
-            // What clients announce that know none of these.
+            // The fallback of clients that support none of the types above.
             "application/octet-stream",
         ]
         .contains(&kind.as_str()),
@@ -77,24 +76,24 @@ fn unsupported(announced: &str, media: Media) -> Refusal {
     )
 }
 
-/// What a body is to be.
+/// The options for reading a request body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Expected<'w> {
-    /// At most so many bytes.
+    /// The maximum size, in bytes.
     pub bytes_max: usize,
-    /// For people, such as "a command's payload".
+    /// A description of the body for error messages, such as "a command's payload".
     pub what: &'w str,
-    /// Whether it may be a file of gzip itself, and is taken as it is.
+    /// Whether to disable gzip auto-detection, because the body may itself be a gzip file.
     pub as_is: bool,
 }
 
-/// Whether a body is announced as bytes that are nothing in particular.
+/// Returns whether the content type is `application/octet-stream`.
 pub(crate) fn is_bytes(headers: &HeaderMap) -> bool {
     let announced = headers.get(header::CONTENT_TYPE);
     announced.is_some_and(|media| media.as_bytes().eq_ignore_ascii_case(b"application/octet-stream"))
 }
 
-/// Reads a body.
+/// Reads an entire body, and decompresses it if necessary.
 pub(crate) async fn read(
     api: &Api,
     headers: &HeaderMap,
@@ -106,7 +105,7 @@ pub(crate) async fn read(
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok())
         .and_then(|text| text.parse::<usize>().ok());
-    // A client that asked before it sent is told at once, and sends nothing.
+    // A client that sent `Expect` has not sent the body yet, so reject the request immediately.
     if announced.is_some_and(|bytes| bytes > bytes_max) && headers.contains_key(header::EXPECT) {
         return Err(too_large(what, bytes_max));
     }
@@ -116,13 +115,14 @@ pub(crate) async fn read(
     let mut before = 0;
     let ended = loop {
         match timeout(environment, limits.body_time_max, arrived.collect(&mut body, bytes_max)).await {
-            // A slow line gets its body through.
+            // Extend the timeout as long as a slow client makes enough progress.
             Err(_) if arrived.bytes() - before >= limits::BODY_BYTES_MIN => before = arrived.bytes(),
             ended => break ended,
         }
     };
     match ended {
-        // Nothing that is taken here begins as gzip does, so a file that was sent as it lies is understood as well.
+        // No accepted format starts with the gzip magic bytes, so a gzip body can be detected without
+        // `Content-Encoding`.
         Ok(Ok(())) => match arrived.whole() {
             bytes if is_packed || (!as_is && bytes.starts_with(&GZIP)) => decompress(api, bytes, bytes_max, what).await,
             bytes => Ok(bytes),
@@ -131,7 +131,7 @@ pub(crate) async fn read(
             "the body could not be read: {why}; nothing was done"
         ))),
         Ok(Err(Ended::Past(read))) => {
-            // Were the connection closed with bytes unread, the client could lose the answer that says why.
+            // Drain the body, because closing a socket with unread data could make the client miss the error response.
             let rest = discard(&mut body, limits::DISCARD_BYTES_MAX.saturating_sub(read));
             let _ = timeout(environment, limits::DISCARD_TIME_MAX, rest).await;
             Err(too_large(what, bytes_max))
@@ -143,7 +143,7 @@ pub(crate) async fn read(
     }
 }
 
-/// How a file of gzip begins (RFC 1952, section 2.3.1).
+/// The gzip magic bytes (RFC 1952, section 2.3.1).
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// Returns whether `Content-Encoding` names gzip, and rejects any other encoding or combination.
@@ -189,10 +189,10 @@ enum Ended {
     Past(usize),
 }
 
-/// What has come of a body.
+/// The part of a body that has been received so far.
 #[derive(Default)]
 struct Arrived {
-    /// Most bodies come in one piece, which is then not copied.
+    /// The first chunk. Most bodies have only one chunk, which then needs no copy.
     first: Bytes,
     joined: BytesMut,
 }
@@ -209,7 +209,7 @@ impl Arrived {
         }
     }
 
-    /// Reads on to the end. Dropped while it waits, it has lost nothing.
+    /// Reads the rest of the body. This method is cancel-safe.
     async fn collect(&mut self, body: &mut Body, bytes_max: usize) -> Result<(), Ended> {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| Ended::Broken(error.to_string()))?;

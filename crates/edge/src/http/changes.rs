@@ -35,7 +35,7 @@ problems!(PlanProblems: WRITE, &[
 ]);
 problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::ChangeRefused]);
 
-/// All changes that are kept
+/// List the retained application changes
 #[utoipa::path(
     get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
     responses((status = 200, description = "By id.", body = ChangeList), ListProblems),
@@ -52,10 +52,10 @@ pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     }))
 }
 
-/// Changes of every kind
+/// List changes of all kinds
 ///
-/// What all of them have. `GET /v1/changes` has more of those that change an application, and no others: the clients of the first
-/// release know no other kind.
+/// Returns the fields that all kinds of change share. `GET /v1/changes` returns more detail, but only for application
+/// changes, because clients of the first release support no other kind.
 #[utoipa::path(
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
     responses((status = 200, description = "By id.", body = AnyChangeList), ListProblems),
@@ -89,9 +89,9 @@ fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
     Some(now.by_clock(deadline))
 }
 
-/// One change
+/// Show a change
 ///
-/// Where it stands, what each node found, what it waits for and what happened.
+/// Returns the change's stage, each node's readiness, the blockers and the history.
 #[utoipa::path(
     get, path = "/v1/changes/{change}", tag = "changes", operation_id = "show_change",
     params(("change" = u64, Path, description = "The change's id.", example = 5)),
@@ -112,15 +112,18 @@ pub(super) async fn show(
 
 /// Plan a change
 ///
-/// Installs an application, or brings in its next version. Its module must have been sent before
-/// (`PUT /v1/modules/{module}`). The cluster makes itself ready and switches by itself; until it is finalized, the change
-/// can be taken back. Rehearsed (`rehearse`), it is first tried on the real commands, on nodes that do not lead, and switches
-/// only where it does well; with `verify_data` every stored row is brought into the new shape and back first. It goes back by
-/// itself at the first command on which the new version traps and the old one does not (`revert_on_trap`), with one command
-/// too many that the new version refuses and the old one would apply (`refusals_max`), and where nobody confirms it in time
-/// (`confirm_within_ms`). A version that drops commands which
-/// clients may still send is refused, unless it says why it may (`allow_breaking`), and so is one with a program that cannot be
-/// compiled.
+/// Installs an application or upgrades it to a new version. Upload the module first with `PUT /v1/modules/{module}`.
+/// The cluster prepares the version and then switches automatically. The change can be reverted until it is finalized.
+///
+/// With `rehearse`, the version first runs on live commands on non-leader nodes, and the switch happens only if the
+/// rehearsal passes. With `verify_data`, every stored row is first converted to the new shape and back.
+///
+/// The change is reverted automatically at the first command on which only the new version traps (`revert_on_trap`),
+/// when the new version refuses too many commands that the old one would apply (`refusals_max`), or if it is not
+/// confirmed in time (`confirm_within_ms`).
+///
+/// The plan is rejected if a program in the manifest does not compile. It is also rejected if it drops commands that
+/// clients may still send, unless `allow_breaking` gives a reason.
 #[utoipa::path(
     post, path = "/v1/changes", tag = "changes", operation_id = "plan_change",
     request_body(content = PlanRequest, description = "The new version.", example = json!({
@@ -137,7 +140,7 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     body::check_media(request.headers(), Media::Json)?;
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
     let (plan, safeguards) = super::internal_commands::parse_plan(&request.body, &api)?;
-    // Every node checks it again in apply; checked here, a manifest that cannot hold costs no entry.
+    // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
     plan.manifest
         .check()
         .map_err(|error| Refusal::new(Code::ManifestInvalid, format!("{error}; nothing was done")))?;
@@ -149,10 +152,11 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     api.planned(request, body).await
 }
 
-/// Take a step of a change
+/// Approve, abort, revert, confirm or finalize a change
 ///
-/// `approve` accepts the findings that block its switch or its revert, `abort` gives it up before its switch, `revert` takes it
-/// back after that, `confirm` lets it stay beyond its deadline, `finalize` gives up the way back.
+/// `approve` accepts the findings that block the switch or the revert. `abort` cancels the change before its switch,
+/// and `revert` rolls it back afterwards. `confirm` prevents the automatic revert at the deadline. `finalize` makes the
+/// change permanent.
 #[utoipa::path(
     post, path = "/v1/changes/{change}/{step}", tag = "changes", operation_id = "step_change",
     params(
@@ -198,10 +202,11 @@ pub(super) fn step_named(name: &str) -> Result<Step, Refusal> {
     }
 }
 
-/// Let a change go on without voters that are down
+/// Continue a change without unavailable voters
 ///
-/// Once all others are ready, and they are a majority. Whoever comes back makes itself ready before it applies on. A change to a
-/// module goes on by itself without a voter that has been down for 5 s.
+/// The change proceeds once all other voters are ready and form a quorum. A voter that returns prepares the change
+/// before it applies further entries. A change to a WebAssembly module automatically proceeds without a voter that has
+/// been down for 5 s.
 #[utoipa::path(
     post, path = "/v1/changes/{change}/without", tag = "changes", operation_id = "change_without",
     params(("change" = u64, Path, description = "The change's id.", example = 5)),
@@ -229,8 +234,8 @@ pub(super) async fn without(
 
 /// Watch a change
 ///
-/// Its record now, and again each time it changes, until it has ended. As lines of JSON, or as server-sent events with
-/// `Accept: text/event-stream`.
+/// Streams the change's current record, and a new record after each update, until the change ends. The format is
+/// NDJSON, or server-sent events with `Accept: text/event-stream`.
 #[utoipa::path(
     get, path = "/v1/changes/{change}/watch", tag = "changes", operation_id = "watch_change",
     params(("change" = u64, Path, description = "The change's id.", example = 5)),
@@ -275,7 +280,7 @@ fn unknown(id: u64) -> Refusal {
     )
 }
 
-/// What a plan looks like.
+/// The expected form of a plan, for error messages.
 pub(super) const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
      \"allow_breaking\", \"rehearse\", \"verify_data\"}";
 
@@ -306,7 +311,7 @@ pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
         contract: contract.map(Box::new),
         thorough: false,
     };
-    // What neither tries a version nor goes back by itself has nothing to tell.
+    // The flag matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_go_back();
     let plan = PlanApplication {
         manifest: apps::read_manifest(plan.manifest),
@@ -330,7 +335,7 @@ fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Co
     }
 }
 
-/// The change as the API, the command line and the console show it `to` somebody, as of `now`.
+/// Builds the API record of a change as of `now`. Application data is redacted unless the caller `to` may read it.
 pub(super) fn record(
     catalog: &Catalog,
     (id, change, upgrade): (ChangeId, &Change, &Upgrade),
@@ -386,7 +391,7 @@ fn show_history(change: &Change, has_quotes: bool) -> Vec<wire::ChangeEvent> {
     change.history.iter().map(show).collect()
 }
 
-/// What a change waits for.
+/// Converts a change's blockers to their wire form.
 pub(super) fn show_blockers(catalog: &Catalog, blockers: Vec<Blocker>, now: Now) -> Vec<wire::Blocker> {
     let show = |blocker: Blocker| wire::Blocker {
         node: blocker.node.map(|node| node.0),
@@ -456,7 +461,7 @@ impl Feed for Watch {
             let Some(upgrade) = catalog.upgrade_record(self.id) else {
                 return Ok(None);
             };
-            // A blocker says how long it has lasted. That alone is no news: what is compared knows no time.
+            // Compare records built for a fixed time, so that a blocker's growing age does not count as an update.
             let timeless = record(&catalog, upgrade, Now::default(), self.caller.as_ref());
             if self.shown.as_ref() != Some(&timeless) {
                 self.shown = Some(timeless);
@@ -482,7 +487,7 @@ impl Feed for Watch {
     }
 }
 
-/// Why a wait for news ended.
+/// The event that ended a wait for updates.
 enum Woken {
     Applied,
     Heartbeat,
@@ -494,7 +499,8 @@ impl Watch {
         let environment = &self.api.environment;
         let applied = async {
             self.api.cluster.applied(index).await;
-            // A busy cluster applies thousands of entries a second, and hardly one of them is this change's.
+            // Throttle the loop: a busy cluster applies thousands of entries per second, and few of them affect this
+            // change.
             environment.sleep(FOLLOW_PAUSE).await;
         }
         .fuse();

@@ -1,7 +1,7 @@
-//! `/v1/collections`: tables of documents for those who need no code of their own.
+//! `/v1/collections`: document collections, which can be used without writing an application.
 //!
-//! They are tables of the application `documents`, whose module comes with this binary. Whatever changes a collection plans the next
-//! manifest of that module, as an upgrade of any application would.
+//! Collections are tables of the `documents` application, whose module is embedded in this binary. Changing a
+//! collection plans an ordinary upgrade of that application with a new manifest.
 
 mod builtin;
 mod expiry;
@@ -37,13 +37,13 @@ use super::{Api, changes, documents, inner, modules, parse};
 use crate::codes::{self, Refusal};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, REROUTE_PAUSE};
 
-/// The application that has them.
+/// The application that owns the collections.
 pub(super) const APPLICATION: &str = "documents";
-/// Its table of what documents were before.
+/// The table that stores previous versions of documents.
 pub(super) const HISTORY: &str = "history";
-/// Its tables that are no collections.
+/// The application's internal tables, which are not collections.
 const OWN: [&str; 2] = [HISTORY, PIECES];
-/// What the fields of a document stand under in a row.
+/// The JSON pointer to the user's document within a row.
 const WITHIN: &str = "/document";
 /// The shape of every collection's table.
 const SHAPE: u16 = 1;
@@ -56,7 +56,7 @@ problems!(ChangeProblems: WRITE, &[
     Code::DocumentDuplicate, Code::FuelExhausted,
 ]);
 
-/// All collections of documents
+/// List collections
 #[utoipa::path(
     get, path = "/v1/collections", tag = "documents", operation_id = "list_collections",
     responses((status = 200, description = "By name.", body = CollectionList), ListProblems),
@@ -70,7 +70,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionL
     }))
 }
 
-/// One collection of documents
+/// Show a collection
 #[utoipa::path(
     get, path = "/v1/collections/{collection}", tag = "documents", operation_id = "show_collection",
     params(("collection" = String, Path, description = "Its name.", example = "books")),
@@ -85,13 +85,13 @@ pub(super) async fn show(
     Ok(Json(Collection { name, rules }))
 }
 
-/// Make or change a collection of documents
+/// Create or update a collection
 ///
-/// Its indexes are filled with the documents that are there before they answer, and a schema is refused that some of those do not fit.
-/// A document that is written to a collection that is not there makes one without rules.
+/// New indexes are built from the existing documents before they serve reads. A schema is rejected if any existing
+/// document violates it. Writing a document to a collection that does not exist creates that collection without rules.
 ///
-/// A change of `expire_after_ms` recomputes the expiry times of existing documents. If any would expire earlier, the request
-/// requires `shorten_expiry=true`.
+/// A change of `expire_after_ms` recomputes the expiry times of existing documents. If any would expire earlier, the
+/// request requires `shorten_expiry=true`.
 ///
 /// The response includes ids, values and counts of documents only if the caller may read the collection.
 #[utoipa::path(
@@ -189,10 +189,11 @@ impl SetParameters {
     }
 }
 
-/// Drop a collection of documents
+/// Drop a collection
 ///
-/// Its documents are kept until the table is purged (`POST /v1/apps/documents/tables/{collection}/purge`), which leaves their earlier
-/// versions and files. With `for_good` all of it is deleted. A request that is rejected has deleted nothing.
+/// The documents are retained until the table is purged (`POST /v1/apps/documents/tables/{collection}/purge`), and a
+/// purge does not delete their earlier versions and files. With `for_good`, all of this data is deleted permanently. A
+/// rejected request deletes nothing.
 #[utoipa::path(
     delete, path = "/v1/collections/{collection}", tag = "documents", operation_id = "drop_collection",
     params(("collection" = String, Path, description = "Its name.", example = "books"), DropParameters),
@@ -223,11 +224,11 @@ pub(super) async fn drop_one(
     Ok(changed.answer(name))
 }
 
-/// The query string of what drops a collection.
+/// The query string of a request to drop a collection.
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct DropParameters {
-    /// Delete its documents with their versions and files.
+    /// Permanently delete the documents, including their versions and files.
     #[serde(default)]
     for_good: bool,
 }
@@ -236,7 +237,7 @@ impl Parameters for DropParameters {
     const NAMES: &'static [&'static str] = &["for_good"];
 }
 
-/// Whether a table has what belongs to documents of all collections.
+/// Returns whether `table` is an internal table that all collections share.
 pub(super) fn is_own(table: &str) -> bool {
     OWN.contains(&table)
 }
@@ -294,7 +295,7 @@ pub(super) fn unknown(name: &str) -> Refusal {
     Refusal::new(Code::UnknownTable, detail)
 }
 
-/// Refuses a name that no collection can have.
+/// Rejects an invalid or reserved collection name.
 fn check(name: &str) -> Result<(), Refusal> {
     if !machine::manifest::is_name(name) {
         let why = format!("{name:?} can name no collection: use a-z 0-9 - _, a letter first; nothing was done");
@@ -351,7 +352,7 @@ fn collections_of(manifest: &Manifest) -> Vec<Collection> {
     collections.map(show).collect()
 }
 
-/// A field of the document, by where it stands in the row.
+/// Converts a field path within the row to the corresponding path within the user's document.
 fn outer_field(field: &str) -> String {
     let field = field.strip_prefix('/').unwrap_or(field);
     let within = WITHIN.trim_start_matches('/');
@@ -359,7 +360,7 @@ fn outer_field(field: &str) -> String {
     field.unwrap_or_default().to_owned()
 }
 
-/// Puts a collection with these rules in the place of the one that may be there.
+/// Adds a collection with these rules to the manifest, replacing any collection of the same name.
 fn put_collection(manifest: &mut Manifest, name: &str, rules: &CollectionRules) {
     let inside = |index: &IndexSpec| IndexSpec {
         fields: index
@@ -406,7 +407,7 @@ struct Changed {
 // It extends the released `client::wire::CollectionChanged`, which cannot gain fields.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(super) struct CollectionChanged {
-    /// The collection.
+    /// The collection's name.
     name: String,
     /// The id of the change of the application `documents`. Absent if the collection already had these rules.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -458,8 +459,8 @@ async fn require_module(api: &Arc<Api>, headers: &HeaderMap) -> Result<(), Refus
     Err(Refusal::new(Code::Unavailable, why))
 }
 
-/// Brings in the manifest that `alter` makes of the one in force, once no other change of the application is under way; installs the
-/// application where it is not. Nothing happens where nothing would change.
+/// Applies `alter` to the active manifest and plans the result, after any running change of the application has ended.
+/// Installs the application if necessary. Does nothing if the manifest and module would be unchanged.
 async fn change(
     api: &Arc<Api>,
     headers: &HeaderMap,
@@ -469,7 +470,7 @@ async fn change(
     loop {
         let (_, catalog) = api.decided_catalog().await?;
         if catalog.cluster.level == Level(0) {
-            // In its first moments a cluster has a leader and not yet its first entry, which says what it can do.
+            // A new cluster briefly has a leader but not yet its first entry, which sets the level.
             if api.environment.clock.now() > deadline {
                 let why = "the cluster is only beginning; nothing was done: send this again after a pause";
                 return Err(Refusal::new(Code::Unavailable, why));
@@ -479,7 +480,8 @@ async fn change(
         }
         if let Some((id, ..)) = catalog.running_change(APPLICATION) {
             if duplicate(api, headers, &catalog, id).is_some() {
-                // Whoever asked for it has gone.
+                // The change is blocked by duplicates, and the request that planned it is no longer waiting to abort
+                // it.
                 abort(api, headers, id).await?;
                 continue;
             }
@@ -501,7 +503,7 @@ async fn change(
             Ok(change) => return ended(api, headers, change).await,
             Err(refusal) => refusal,
         };
-        // Somebody else may have planned one just before.
+        // Retry if the plan lost a race with a concurrent change.
         let (_, now) = api.decided_catalog().await?;
         let came_between = now.running_change(APPLICATION).is_some() || next_version(&now) != version;
         if refused.code() != Code::ChangeRefused || !came_between {
@@ -510,7 +512,7 @@ async fn change(
     }
 }
 
-/// Sends the module, unless it is there, and plans the change.
+/// Uploads the module unless it is already active, and plans the change.
 async fn plan(api: &Arc<Api>, headers: &HeaderMap, catalog: &Catalog, manifest: Manifest) -> Result<ChangeId, Refusal> {
     let release = api.builtin()?.release(catalog);
     if !release.is_active(catalog) {
@@ -528,7 +530,7 @@ async fn plan(api: &Arc<Api>, headers: &HeaderMap, catalog: &Catalog, manifest: 
     Ok(ChangeId(change))
 }
 
-/// Waits until a change has ended, or for as long as somebody waits for an answer.
+/// Waits until a change ends or the request's hold time expires.
 async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Changed, Refusal> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     loop {
@@ -544,7 +546,7 @@ async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Chan
             Some(Stage::Preparing | Stage::Ready | Stage::Switched) | None => false,
         };
         if !done && let Some(why) = duplicate(api, headers, &catalog, id) {
-            // It would stand in the way of every other change until somebody mends the documents.
+            // Abort the change, which would otherwise block all other changes until the duplicates are fixed.
             abort(api, headers, id).await?;
             return Err(Refusal::new(
                 Code::DocumentDuplicate,
@@ -565,7 +567,7 @@ async fn abort(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<(), 
     inner::answer::<StepTaken>(aborted).await.map(drop)
 }
 
-/// What stands against a unique index that a change brings, once all documents are in it.
+/// Describes the duplicates that violate a unique index added by change `id`, once that index is fully built.
 fn duplicate(api: &Api, headers: &HeaderMap, catalog: &Catalog, id: ChangeId) -> Option<String> {
     let mut indexes = catalog.indexes.get(APPLICATION)?.stored.values();
     let index = indexes.find(|index| index.ahead == Some(id) && index.done.is_some() && index.duplicates > 0)?;

@@ -1,4 +1,5 @@
-//! What came up in another cluster since its rows are followed here, and must come too before this cluster takes over.
+//! Schema synchronization before a takeover. It copies the tables and collection rules that the source cluster has
+//! gained since the migration started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::{Api, collections, inner};
 use crate::codes::Refusal;
 use crate::limits::REROUTE_PAUSE;
 
-/// Tells the other cluster that this one may take over from it.
+/// Tells the source cluster that this cluster may take over from it.
 pub(super) async fn announce(api: &Api, there: &Admin, cluster: ClusterId) -> Result<(), Refusal> {
     let catalog = api.cluster.catalog();
     let asked = HandoverRequest {
@@ -48,7 +49,7 @@ pub(super) async fn bring(
     let catalog = api.decided_catalog().await?.1;
     let whole = catalog.migrations_from(cluster).map(|(.., migration)| migration);
     let whole = whole.filter(|migration| migration.plan.whole);
-    // Several may bring tables of one application.
+    // Deduplicate by application, because several migrations can copy tables of the same application.
     let whole: BTreeMap<&String, &Migration> = whole.map(|one| (&one.plan.application, one)).collect();
     for (application, migration) in whole {
         let tables = there.tables(application).await.map_err(no_answer)?.tables;
@@ -69,7 +70,7 @@ pub(super) async fn bring(
     bring_rules(api, headers, (there, cluster)).await
 }
 
-/// Tables there whose rows come.
+/// Returns the source names of the application's tables that migrations from `cluster` copy.
 fn coming<'a>(catalog: &'a Catalog, cluster: ClusterId, application: &str) -> BTreeSet<&'a str> {
     let all = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
     let its = all.filter(|plan| plan.application == application);
@@ -106,7 +107,7 @@ async fn follow(
     here(api, ChangeId(change)).await
 }
 
-/// Waits until all rows of a migration are here, or for as long as somebody waits for an answer.
+/// Waits until a migration has finished its initial copy, or half of the request's hold time has passed.
 async fn here(api: &Api, id: ChangeId) -> Result<(), Refusal> {
     let deadline = api.environment.clock.now() + api.limits.hold_max / 2;
     loop {
@@ -157,7 +158,7 @@ async fn bring_rules(
     takeover::adopt_rules(api, headers, &source, &followed, replace).await
 }
 
-/// The rules of a collection as the cluster says that serves, and indexes beside them that only the other one has and that refuse nothing.
+/// Returns the serving cluster's rules for a collection, plus any non-unique indexes that only the other cluster has.
 pub(super) fn both(serving: &CollectionRules, other: &CollectionRules) -> CollectionRules {
     let mut both = serving.clone();
     let is_new = |index: &&IndexSpec| !index.unique && serving.indexes.iter().all(|known| known.name != index.name);

@@ -19,7 +19,8 @@ use super::{Api, NUMBER_MAX, decided};
 use crate::codes::{self, Refusal};
 use crate::router::{Routed, Work};
 
-/// A header that the API promises for later. To ignore it would promise what is not kept.
+/// A header that is reserved for future use. It is rejected, because ignoring it would imply an idempotency guarantee
+/// that does not exist.
 const IDEMPOTENCY_HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 
 problems!(Problems: WRITE, CALL, &[
@@ -31,7 +32,7 @@ problems!(Problems: WRITE, CALL, &[
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct CommandParameters {
-    /// Version of the command's payload.
+    /// The version of the command's payload.
     #[serde(default = "first")]
     version: u16,
 }
@@ -46,9 +47,9 @@ impl Parameters for CommandParameters {
 
 /// Submit a command
 ///
-/// Answers when the command has been applied, with what the application made of it. A payload that is no JSON is sent as
-/// `application/octet-stream`. With a session, it can be sent again
-/// without harm: the same session and sequence get the first answer.
+/// Responds with the application's reply after the command has been applied. Send a non-JSON payload as
+/// `application/octet-stream`. With a session, the request is safe to retry: the same session and sequence number
+/// return the original reply.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/commands/{command}", tag = "commands", operation_id = "submit_command",
     params(
@@ -71,7 +72,7 @@ pub(super) async fn submit(
     run(&api, (application, command), parameters.version, request).await
 }
 
-/// The same for another handler, in the first version of the payload.
+/// Submits a command with payload version 1 on behalf of another handler.
 pub(super) async fn submit_first(
     State(api): State<Arc<Api>>,
     names: (String, String),
@@ -140,7 +141,7 @@ fn answer(reply: Reply) -> Result<Response, Refusal> {
     Ok(decided(reply.index, answer))
 }
 
-/// The session and sequence that the headers name.
+/// Parses the idempotency key from the session and sequence headers.
 pub(super) fn claim_of(headers: &HeaderMap) -> Result<Option<Claim>, Refusal> {
     if headers.contains_key(IDEMPOTENCY_HEADER) {
         return Err(Refusal::malformed(format!(
@@ -154,7 +155,8 @@ pub(super) fn claim_of(headers: &HeaderMap) -> Result<Option<Claim>, Refusal> {
         (Some(session), Some(sequence)) => Ok(Some(Claim {
             session: SessionId(number(SESSION_HEADER, session)?),
             sequence: Sequence(number(SEQUENCE_HEADER, sequence)?),
-            // The HTTP client has no way to say what it has settled: its replies are kept as long as the window does.
+            // HTTP clients cannot report settled requests, so their replies are retained for the session's entire
+            // window.
             settled: Sequence(0),
         })),
         (Some(_), None) | (None, Some(_)) => Err(Refusal::malformed(format!(
@@ -170,7 +172,7 @@ fn number(header: &str, value: &HeaderValue) -> Result<u64, Refusal> {
         .ok_or_else(|| Refusal::malformed(format!("{header} {value:?} is not a number from 1; nothing was done")))
 }
 
-/// Refuses a name that nothing can have. Whether something has it is decided where the entry is applied.
+/// Rejects a syntactically invalid name. Apply checks whether the name exists.
 pub(super) fn check_name(code: Code, what: &str, name: &str) -> Result<(), Refusal> {
     match is_name(name) {
         true => Ok(()),
@@ -181,7 +183,7 @@ pub(super) fn check_name(code: Code, what: &str, name: &str) -> Result<(), Refus
     }
 }
 
-/// Refuses what no application could read, before it reaches the log.
+/// Rejects invalid JSON before it reaches the log.
 fn check_json(payload: &Bytes) -> Result<(), Refusal> {
     match serde_json::from_slice::<&RawValue>(payload) {
         Ok(_) => Ok(()),

@@ -35,9 +35,9 @@ problems!(
 problems!(PinProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer, Code::EventVersionUnserved]);
 problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
 
-/// All named consumers
+/// List consumers
 ///
-/// Each with where it stands and how far it lags behind.
+/// Returns each named consumer with its committed offset and its lag.
 #[utoipa::path(
     get, path = "/v1/consumers", tag = "streams", operation_id = "list_consumers",
     params(ConsistencyParameter),
@@ -48,7 +48,7 @@ pub(super) async fn list(
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ConsumerList>, Refusal> {
     let index = api.shown(consistency(parameters.consistency)).await?;
-    // The consumers are taken first: none of them then stands beyond the end that is shown beside it.
+    // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
     let consumers = api.cluster.consumers();
     let streams = api.cluster.streams();
     let catalog = api.cluster.catalog();
@@ -62,7 +62,7 @@ pub(super) async fn list(
     }))
 }
 
-/// One named consumer
+/// Show a consumer
 #[utoipa::path(
     get, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "show_consumer",
     params(
@@ -84,10 +84,10 @@ pub(super) async fn show(
     Ok(Json(record((&stream, &name), consumer, status, pin)))
 }
 
-/// Commit a consumer's place
+/// Commit a consumer's offset
 ///
-/// All events before the offset are done with. Forward only, unless `reset` says otherwise; with `expected` only if the
-/// consumer stands there. The first commit makes the consumer.
+/// Marks all events before the offset as processed. The offset can only move forward unless `reset` is set. With
+/// `expected`, the commit succeeds only if the consumer is at that offset. The first commit creates the consumer.
 #[utoipa::path(
     put, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "commit_consumer",
     params(
@@ -112,7 +112,7 @@ pub(super) async fn commit(
         expected: asked.expected.map(Offset),
         reset: asked.reset,
     });
-    // Sent twice it is found done, unless it goes back from anywhere: that could undo what came between.
+    // A commit is idempotent, except for an unconditional reset, whose retry could undo a commit made in between.
     let repeatable = !asked.reset || asked.expected.is_some();
     api.done(request, body, repeatable, |index| ConsumerCommitted {
         stream,
@@ -123,10 +123,11 @@ pub(super) async fn commit(
     .await
 }
 
-/// Pin a consumer to a version of events
+/// Pin a consumer to an event version
 ///
-/// It then gets events that were emitted in a later version in this one, as the application's manifest says how. A version of the
-/// application that could not give it any more is refused, unless it says that it breaks readers, and why.
+/// The consumer then receives newer events downcast to this version, using the programs in the application's manifest.
+/// An application version that could no longer provide this event version is rejected, unless its plan allows the
+/// breaking change and gives a reason.
 #[utoipa::path(
     put, path = "/v1/streams/{stream}/consumers/{name}/event-version", tag = "streams", operation_id = "pin_consumer",
     params(
@@ -177,7 +178,7 @@ pub(super) async fn remove(
         stream: stream.clone(),
         consumer: name.clone(),
     });
-    // A second removal would be refused because of the first: not to be sent twice.
+    // Do not retry: a second removal would fail because the first one succeeded.
     api.done(request, body, false, |index| ConsumerRemoved {
         stream,
         name,
@@ -186,7 +187,7 @@ pub(super) async fn remove(
     .await
 }
 
-/// The consumer as this node has it.
+/// Looks up a consumer in this node's state.
 pub(super) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, Refusal> {
     if let Some(consumer) = api.cluster.consumers().get(stream, name) {
         return Ok(consumer);
@@ -200,7 +201,7 @@ pub(super) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, Refu
     ))
 }
 
-/// Why a stream could not be read from where a consumer stands.
+/// Converts the failure to read a stream from a consumer's offset.
 pub(super) fn of_read(error: &ReadError, name: &str, stands: Offset) -> Refusal {
     let ReadError::EventsTrimmed { stream, start } = error else {
         return codes::of_read(error);

@@ -1,4 +1,4 @@
-//! `POST /v1/apps/{app}/conversion`, and how far rows are.
+//! `POST /v1/apps/{app}/conversion`, and progress records for row conversions.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(Problems: WRITE, &[Code::ChangeRefused]);
 
-/// Steer the conversion of rows
+/// Pause, resume or throttle row conversion
 ///
-/// Once a version is here to stay, rows that lie in an older shape are converted in the background. This pauses it, resumes it
-/// and sets its pace; `GET /v1/apps/{app}` shows how far it is.
+/// After a version is finalized, rows in an older shape are converted in the background. This request pauses or resumes
+/// the conversion, or sets its rate limit. `GET /v1/apps/{app}` shows the progress.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/conversion", tag = "applications", operation_id = "steer_conversion",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
@@ -43,7 +43,7 @@ pub(super) async fn steer(
         .await
 }
 
-/// Those of an application, by table.
+/// Returns the progress of an application's conversions, ordered by table.
 pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<ConversionRecord> {
     let conversions = catalog.conversions.get(application);
     conversions
@@ -53,7 +53,7 @@ pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<ConversionRec
         .collect()
 }
 
-/// What nodes found of the stored rows for a change.
+/// Returns each node's result of verifying the stored rows for a change.
 pub(super) fn verified(catalog: &Catalog, change: ChangeId) -> Vec<VerifiedRecord> {
     let Some(data) = catalog.rehearsals.get(&change).map(|rehearsal| &rehearsal.data) else {
         return Vec::new();

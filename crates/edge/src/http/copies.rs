@@ -1,4 +1,5 @@
-//! `POST /v1/copies` and what belongs to it: a node's snapshots and log in bounded pieces, to be replayed elsewhere.
+//! `POST /v1/copies` and related routes, which download a node's snapshots and log in bounded chunks for offline
+//! replay.
 
 use std::sync::Arc;
 
@@ -25,11 +26,11 @@ problems!(SnapshotProblems: ANY, &[Code::UnknownCopy, Code::UnknownSnapshot, Cod
 problems!(EntriesProblems: ANY, &[Code::UnknownCopy, Code::EntriesPurged, Code::Unavailable]);
 problems!(EndProblems: ANY, &[Code::UnknownCopy]);
 
-/// Begin a copy for replay
+/// Start a copy for replay
 ///
-/// Says which snapshots the node that is asked has, which entries its log holds, and what its digest is, all as of now, and
-/// names the copy that the following requests belong to. A node gives one copy at a time; one that is asked for nothing
-/// for half a minute has ended. `seachange replay --from` does all of this.
+/// Returns the responding node's current snapshots, log range and digest, and a copy id for the subsequent requests. A
+/// node serves one copy at a time. A copy expires after 30 seconds without a request. `seachange replay --from`
+/// performs the entire procedure.
 #[utoipa::path(
     post, path = "/v1/copies", tag = "cluster", operation_id = "begin_copy",
     responses((status = 200, description = "What there is.", body = CopyRecord), BeginProblems),
@@ -55,9 +56,9 @@ pub(super) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord
     }))
 }
 
-/// Copy a snapshot
+/// Download part of a snapshot
 ///
-/// The bytes of its file from a byte on, about a mebibyte at a time; an empty answer is its end.
+/// Returns about 1 MiB of the snapshot file, starting at a byte offset. An empty response marks the end of the file.
 #[utoipa::path(
     get, path = "/v1/copies/{copy}/snapshots/{index}", tag = "cluster", operation_id = "copy_snapshot",
     params(
@@ -80,12 +81,12 @@ pub(super) async fn snapshot(
     bytes(piece)
 }
 
-/// Copy entries of the log
+/// Download log entries
 ///
-/// From an entry on, about a mebibyte at a time and one entry at least; an empty answer is the end. Each entry is a frame as
-/// it lies in the log: a header of 32 bytes, little-endian (length of the payload u32, CRC-32C u32, index u64, term u64, zero
-/// u32, 1 u8, kind u8, zero u16), the payload, and zeros up to a multiple of 8 bytes. The checksum is over the frame's
-/// offset in the answer (u32), the length, and everything behind the checksum.
+/// Returns about 1 MiB of entries, and at least one, starting at an index. An empty response marks the end. Each entry
+/// is a frame in the log's on-disk format: a 32-byte little-endian header (payload length u32, CRC-32C u32, index u64,
+/// term u64, zero u32, 1 u8, kind u8, zero u16), the payload, and zero padding to a multiple of 8 bytes. The checksum
+/// covers the frame's offset in the response (u32), the length, and everything after the checksum.
 #[utoipa::path(
     get, path = "/v1/copies/{copy}/log", tag = "cluster", operation_id = "copy_log",
     params(("copy" = String, Path, description = "The copy, as it was named when it began."), EntriesParameters),
@@ -105,7 +106,7 @@ pub(super) async fn entries(
 
 /// End a copy
 ///
-/// Another one may begin then. To end one that has ended is no error.
+/// Ending a copy allows another one to start. Ending a copy that has already ended is not an error.
 #[utoipa::path(
     delete, path = "/v1/copies/{copy}", tag = "cluster", operation_id = "end_copy",
     params(("copy" = String, Path, description = "The copy, as it was named when it began.")),
@@ -121,7 +122,7 @@ fn bytes(given: Result<Bytes, ReadError>) -> Result<Response, Refusal> {
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
-/// What is no name of a copy is none that is under way.
+/// Parses a copy id. A malformed id is reported as an unknown copy.
 fn parse(copy: &str) -> Result<CopyId, Refusal> {
     let id = u64::from_str_radix(copy, 16).ok().map(CopyId);
     id.ok_or_else(|| codes::of_read(&ReadError::UnknownCopy))

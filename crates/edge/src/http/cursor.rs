@@ -1,29 +1,29 @@
-//! Where a page of rows ended, as a text that a client gives back: the direction, and the last key in hexadecimal
-//! digits. It holds for any key, whatever bytes it has and whatever has become of its row.
+//! Pagination cursors for row scans. A cursor consists of the scan direction and the page's last key in hexadecimal. It
+//! works for arbitrary key bytes, and stays valid if that row changes or is deleted.
 
 use bytes::Bytes;
 use machine::limits::KEY_BYTES_MAX;
 
 use crate::codes::Refusal;
 
-/// Keys from `start` (included) to `end` (excluded; none: to the end of the table).
+/// A key range from `start` (inclusive) to `end` (exclusive). An `end` of `None` means the end of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Range {
     pub start: Bytes,
     pub end: Option<Bytes>,
 }
 
-/// The cursor of a page that ended with the row of `last`.
+/// Returns the cursor for a page whose last key is `last`.
 pub(super) fn at(last: &[u8], reverse: bool) -> String {
     format!("{}{}", direction(reverse), digits(last))
 }
 
-/// Bytes as two hexadecimal digits each.
+/// Encodes bytes in hexadecimal.
 pub(super) fn digits(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What of `range` lies behind the cursor.
+/// Returns the part of `range` that follows the cursor in scan order.
 pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range, Refusal> {
     let last = last(cursor, reverse).filter(|last| last.len() <= KEY_BYTES_MAX);
     let last = last.ok_or_else(|| foreign(cursor))?;
@@ -38,7 +38,7 @@ pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range,
             end: Some(last),
             ..range
         },
-        // No key lies between one and itself with a zero byte behind it.
+        // Appending a zero byte gives the smallest key that is greater than `last`.
         false => Range {
             start: [&last, &[0][..]].concat().into(),
             ..range
@@ -46,7 +46,7 @@ pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range,
     })
 }
 
-/// It was not given by the page before.
+/// Returns the error for a cursor that the previous page did not produce.
 pub(super) fn foreign(cursor: &str) -> Refusal {
     Refusal::malformed(format!(
         "{cursor:?} is no cursor of this scan: give the next of the page before, with all other parameters as they were, reverse \
@@ -54,12 +54,12 @@ pub(super) fn foreign(cursor: &str) -> Refusal {
     ))
 }
 
-/// With what the page ended that has this cursor.
+/// Decodes a cursor to the last key of its page.
 pub(super) fn last(cursor: &str, reverse: bool) -> Option<Bytes> {
     bytes(cursor.strip_prefix(direction(reverse))?)
 }
 
-/// What [`digits`] has made of bytes.
+/// Decodes the output of [`digits`].
 pub(super) fn bytes(digits: &str) -> Option<Bytes> {
     let digits = digits.as_bytes();
     if !digits.len().is_multiple_of(2) {

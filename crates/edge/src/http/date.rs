@@ -1,11 +1,11 @@
-//! The time of an answer, as the header `Date` gives it (RFC 9110, section 5.6.7).
+//! Formatting of the `Date` response header (RFC 9110, section 5.6.7).
 
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The last one with a year of four digits. `httpdate` panics on a later one.
+/// The last timestamp with a four-digit year. `httpdate` panics on later timestamps.
 const LAST_MS: u64 = 253_402_300_799_999;
 
-/// That of milliseconds since the Unix epoch.
+/// Formats milliseconds since the Unix epoch as an HTTP date.
 pub(super) fn http_date(ms: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(ms.min(LAST_MS)))
 }

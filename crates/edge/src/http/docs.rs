@@ -1,5 +1,5 @@
-//! `GET /v1/docs`: a page to read the API's description and to try it. It is whole in this binary, and its policy lets
-//! the browser ask nobody but the node that it came from.
+//! `GET /v1/docs`: an interactive API reference. All of its assets are embedded in this binary, and its content
+//! security policy allows requests only to the node that served it.
 
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -19,9 +19,9 @@ const SCRIPT: &str = include_str!("docs/page.js");
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// To the page
+/// Redirect to the API reference
 ///
-/// Whoever opens a node's address in a browser is led to its page.
+/// Redirects a browser that opens the node's address to `/v1/docs`.
 #[utoipa::path(
     get, path = "/", tag = "about", operation_id = "start",
     responses((status = 307, description = "To /v1/docs."), Problems),
@@ -30,7 +30,7 @@ pub(super) async fn start() -> Redirect {
     Redirect::temporary("/v1/docs")
 }
 
-/// This page
+/// Show the interactive API reference
 #[utoipa::path(
     get, path = "/v1/docs", tag = "about", operation_id = "docs",
     responses((status = 200, description = "The page.", body = String, content_type = "text/html"), Problems),
@@ -39,7 +39,7 @@ pub(super) async fn page() -> Response {
     asset("text/html; charset=utf-8", PAGE)
 }
 
-/// The page's script and style
+/// Get the API reference's script or stylesheet
 #[utoipa::path(
     get, path = "/v1/docs/{file}", tag = "about", operation_id = "docs_file",
     params(("file" = String, Path, description = "`page.js` or `page.css`.", example = "page.js")),
@@ -62,7 +62,7 @@ fn asset(media_type: &'static str, text: &'static str) -> Response {
         (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
         (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
-        // Another release of the node brings another page.
+        // Browsers must revalidate the assets, because an upgrade of the node can change them.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
     ];
     (headers, text).into_response()

@@ -89,7 +89,7 @@ impl Parameters for VersionsParameters {
 pub(super) struct Document {
     /// The document's id.
     id: String,
-    /// The number of times that it has been written.
+    /// The number of times that the document has been written.
     version: u64,
     /// The entity tag of this version.
     etag: String,
@@ -139,7 +139,7 @@ impl Stored {
         })
     }
 
-    /// Whether it is that very document.
+    /// Returns whether the row contains exactly this JSON document, and no file.
     pub fn is(&self, document: &RawValue) -> bool {
         self.value.is_none() && self.document.get() == document.get()
     }
@@ -160,10 +160,10 @@ impl Stored {
     }
 }
 
-/// One document
+/// Get a document
 ///
-/// As it was written, with its content type. Its `ETag` stands for this state of it: given as `If-Match`, it lets a write be done only if nobody else has
-/// written meanwhile.
+/// Returns the document as it was written, with its content type. The `ETag` identifies this version of the document.
+/// Send it as `If-Match` to make a write succeed only if the document has not changed since.
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "get_document",
     params(
@@ -271,10 +271,10 @@ fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) ->
     Ok((headers, media, body).into_response())
 }
 
-/// Documents of a collection
+/// List documents
 ///
-/// A page of them in order of their ids, or with `by` of an index. While `more` is true, the same request with `cursor` set to `next`
-/// gives the page behind it.
+/// Returns one page of a collection's documents, ordered by id or by the index that `by` names. While `more` is true,
+/// repeat the request with `cursor` set to `next` to get the next page.
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "list_documents",
     params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentsParameters),
@@ -353,11 +353,11 @@ async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentLi
     })
 }
 
-/// Earlier versions of a document
+/// List the versions of a document
 ///
-/// The document as it is comes first, then the versions that the collection keeps, the newest before the others. Without `limit`
-/// and `cursor`, the response has all of them. With either, it is one page of about 4 MiB at most: while `more` is true, repeat the
-/// request with `cursor` set to `next`.
+/// Returns the current document followed by its retained earlier versions, newest first. Without `limit` and `cursor`,
+/// the response contains all of them. With either, it is one page of at most about 4 MiB: while `more` is true, repeat
+/// the request with `cursor` set to `next`.
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents/{id}/versions", tag = "documents", operation_id = "list_document_versions",
     params(
@@ -402,9 +402,9 @@ pub(super) async fn versions(
     Ok(history.stream_all(api, first))
 }
 
-/// Write a new document
+/// Create a document with a generated id
 ///
-/// It gets an id, which the answer and its `Location` name.
+/// The response body and the `Location` header contain the id.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "create_document",
     params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentParameters),
@@ -422,9 +422,11 @@ pub(super) async fn create(
     write_one(&api, (collection, None), DocumentHow::Create, parameters, request).await
 }
 
-/// Write a document
+/// Create or replace a document
 ///
-/// JSON of up to 1 MiB, or with any other content type a file of up to 16 MiB. Over the one that may be there; with `If-Match` only over that state of it, and with `If-None-Match: *` only if there is none.
+/// The body is JSON of up to 1 MiB or, with any other content type, a file of up to 16 MiB. It replaces any existing
+/// document. With `If-Match`, the write succeeds only if the document's ETag matches. With `If-None-Match: *`, it
+/// succeeds only if the document does not exist.
 #[utoipa::path(
     put, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "put_document",
     params(
@@ -459,9 +461,9 @@ pub(super) async fn put_one(
     write_one(&api, (collection, Some(id)), how, parameters, request).await
 }
 
-/// Change a document
+/// Patch a document
 ///
-/// By a merge patch (RFC 7396): its members replace those of the document, and null removes one.
+/// Applies a JSON merge patch (RFC 7396). The patch's members replace those of the document, and null removes a member.
 #[utoipa::path(
     patch, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "patch_document",
     params(
@@ -502,9 +504,9 @@ pub(super) async fn delete_one(
     write_one(&api, (collection, Some(id)), DocumentHow::Delete, parameters, request).await
 }
 
-/// Write many documents
+/// Write multiple documents
 ///
-/// All of them in one entry, or none.
+/// The writes are atomic: either all are applied in one log entry, or none is.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/bulk", tag = "documents", operation_id = "write_documents",
     params(("collection" = String, Path, description = "The collection.", example = "books")),
@@ -600,7 +602,7 @@ async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, Refusal
     })
 }
 
-/// What the application has refused, as a problem.
+/// Converts a refusal by the `documents` application to an API error.
 pub(super) fn refusal_of(reply: &[u8]) -> Refusal {
     #[derive(Deserialize)]
     struct Refused {
@@ -621,7 +623,7 @@ pub(super) fn refusal_of(reply: &[u8]) -> Refusal {
     Refusal::new(code, format!("{reason}; nothing was done"))
 }
 
-/// Where there is no application yet, there is no collection either.
+/// Reports a missing `documents` application or table as an unknown collection.
 fn without_application(refusal: Refusal, collection: &str) -> Refusal {
     match refusal.code() {
         Code::UnknownApplication | Code::UnknownTable | Code::ApplicationMisuse => collections::unknown(collection),
@@ -640,7 +642,8 @@ fn etag(state: &str) -> HeaderValue {
     HeaderValue::try_from(format!("\"{state}\"")).unwrap_or(HeaderValue::from_static("\"\""))
 }
 
-/// The states that a header names, without their quotes (RFC 9110, section 13.1); none: there is no such header.
+/// Parses the entity tags in a header and removes their quotes (RFC 9110, section 13.1). Returns `None` if the header
+/// is absent.
 fn states(headers: &HeaderMap, name: &header::HeaderName) -> Result<Option<Vec<String>>, Refusal> {
     let mut states = Vec::new();
     for value in headers.get_all(name) {

@@ -15,11 +15,11 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
 
-/// What a plan would come to
+/// Dry-run a change
 ///
-/// Looks at all that must hold, and says what would happen step by step and what would undo it. Nothing is written. The
-/// module need not have been sent: that is then a check that does not hold yet. What a check refuses a plan for stands there as in
-/// the refusal.
+/// Evaluates all preconditions of a plan, and lists the steps that the change would take and how to undo each one.
+/// Nothing is written. If the module has not been uploaded, its check is reported as pending. A failed check has the
+/// same message as the error that the real request would return.
 #[utoipa::path(
     post, path = "/v1/changes/dry-run", tag = "changes", operation_id = "dry_run_change",
     request_body(content = PlanRequest, description = "As for `POST /v1/changes`.", example = json!({

@@ -18,10 +18,10 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(SkipProblems: WRITE, &[Code::SkipRefused]);
 
-/// Skip an entry
+/// Skip a log entry
 ///
-/// For an entry at which the program itself fails, and that has stopped the leader twice: every node passes it by in the same
-/// way, its commands are answered with `entry_skipped`, and the fact is kept for ever.
+/// Use this for an entry on which the server itself fails, after it has stopped the leader twice. Every node skips the
+/// entry in the same way, and its commands fail with `entry_skipped`. The skip is recorded permanently.
 #[utoipa::path(
     post, path = "/v1/entries/{entry}/skip", tag = "cluster", operation_id = "skip_entry",
     params(("entry" = u64, Path, description = "The entry's index.", example = 812)),
@@ -40,14 +40,15 @@ pub(super) async fn skip(
         entry: Index(entry),
         reason: asked.reason.unwrap_or_default(),
     });
-    // Decided twice, it is skipped once.
+    // Retrying is safe, because a second decision to skip the same entry has no further effect.
     api.done(request, body, true, |index| SkipDecided { entry, index: index.0 })
         .await
 }
 
-/// Entries that were skipped
+/// List skipped entries
 ///
-/// Kept for ever, since nothing else tells why an entry of the log did nothing.
+/// These records are retained permanently, because they are the only explanation of why those log entries had no
+/// effect.
 #[utoipa::path(
     get, path = "/v1/entries/skipped", tag = "cluster", operation_id = "list_skipped",
     responses((status = 200, description = "In the order of the log.", body = SkippedList), ListProblems),

@@ -1,4 +1,4 @@
-//! `GET /v1/errors` and `GET /v1/errors/{code}`: the table of errors, which the `type` of every problem leads to.
+//! `GET /v1/errors` and `GET /v1/errors/{code}`: the error reference, which the `type` of every problem links to.
 
 use axum::Json;
 use client::wire::{Code, ErrorInfo, ErrorList};
@@ -10,9 +10,9 @@ use crate::codes::Refusal;
 problems!(ListProblems: ANY);
 problems!(ShowProblems: ANY, &[Code::NotFound]);
 
-/// Every error code
+/// List error codes
 ///
-/// What each means, what to do about it, and what a program may do by itself.
+/// Returns the meaning, the recommended action and the retry rule of each code.
 #[utoipa::path(
     get, path = "/v1/errors", tag = "about", operation_id = "list_errors",
     responses((status = 200, description = "By number.", body = ErrorList), ListProblems),
@@ -23,9 +23,9 @@ pub(super) async fn list() -> Json<ErrorList> {
     })
 }
 
-/// One error code
+/// Show an error code
 ///
-/// The `type` of a problem leads here.
+/// The `type` of a problem links to this route.
 #[utoipa::path(
     get, path = "/v1/errors/{code}", tag = "about", operation_id = "show_error",
     params(("code" = Code, Path, description = "The code.", example = "outcome_unknown")),

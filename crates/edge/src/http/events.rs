@@ -1,4 +1,4 @@
-//! The bodies of answers with events: as records, or in batches as they lie in the stream's files.
+//! Streaming response bodies for events, either as JSON records or as record batches in their stored format.
 
 use std::sync::Arc;
 
@@ -12,33 +12,33 @@ use super::Api;
 use super::feed::{Feed, Form};
 use crate::limits::{CATALOG_TIME_MAX, EVENT_BATCHES_BYTES, EVENT_PAGE_BYTES, FOLLOW_PAUSE};
 
-/// What of a stream is still to be sent.
+/// The part of a stream that remains to be sent.
 pub(super) struct Span {
     pub api: Arc<Api>,
     pub stream: String,
     pub next: Offset,
-    /// How many events.
+    /// The maximum number of events that may still be sent.
     pub left: u64,
-    /// None: new ones too, as they come.
+    /// The offset at which to stop, or `None` to follow the stream.
     pub end: Option<Offset>,
-    /// The version that those of a later one are brought down into.
+    /// The version to which newer events are downcast.
     pub version: Option<u16>,
 }
 
-/// Events each by itself, as JSON.
+/// A feed of individual events in JSON.
 pub(super) struct Records {
     pub span: Span,
     pub form: Form,
-    /// What was read already.
+    /// A page that has been read but not sent yet.
     pub page: Option<EventPage>,
 }
 
-/// Events in batches.
+/// A feed of record batches.
 pub(super) struct Batches {
     pub span: Span,
 }
 
-/// Why a wait for new events ended.
+/// The event that ended a wait for new events.
 pub(super) enum Woken {
     Grown,
     Heartbeat,
@@ -125,7 +125,7 @@ impl Feed for Batches {
 }
 
 impl Span {
-    /// Whether nothing is left to be sent.
+    /// Returns whether all requested events have been sent.
     pub fn is_sent(&self) -> bool {
         self.left == 0 || self.end.is_some_and(|end| self.next >= end)
     }
@@ -136,7 +136,8 @@ impl Span {
         page.await.map_err(|error| error.to_string())
     }
 
-    /// A follower must not wait for an event while others pass it by: asked for again, the stream says what is wrong.
+    /// Fails if the stream ends before the next offset, so that a follower does not wait while events at lower offsets
+    /// are appended. The client gets the specific error when it reconnects.
     async fn check(&self) -> Result<(), String> {
         match ends_before(&self.api, &self.stream, self.next).await {
             Some(end) => Err(format!("the stream ends at {end}, before {}", self.next)),
@@ -144,7 +145,8 @@ impl Span {
         }
     }
 
-    /// Until there is something to send; at once, and for good, where nothing more can come.
+    /// Waits until new events are available or a heartbeat is due. Returns `Stopped` immediately if the stream is not
+    /// being followed.
     pub async fn wait(&self) -> Woken {
         if self.end.is_some() {
             return Woken::Stopped;
@@ -152,7 +154,7 @@ impl Span {
         let environment = &self.api.environment;
         let grown = async {
             self.api.cluster.events_beyond(self.stream.clone(), self.next).await;
-            // It may also say so because the node stops, again and again: that must not become a busy loop.
+            // On a stopping node, `events_beyond` returns immediately without new events. Pause to avoid a busy loop.
             let page = self.api.cluster.events(self.stream.clone(), self.next, 1, None).await;
             if page.is_ok_and(|page| page.events.is_empty()) {
                 environment.sleep(FOLLOW_PAUSE).await;
@@ -161,7 +163,8 @@ impl Span {
         .fuse();
         let heartbeat = environment.sleep(self.api.limits.heartbeat).fuse();
         let stopped = self.api.stopping.said().fuse();
-        // New ones come from the cluster that has taken over: whoever connects again is led there.
+        // After a handover, new events come from the successor. End the response, so that the client reconnects and is
+        // routed there.
         let gone = self.api.cluster.handed_over().fuse();
         futures::pin_mut!(grown, heartbeat, stopped, gone);
         futures::select_biased! {
@@ -173,8 +176,8 @@ impl Span {
     }
 }
 
-/// Where the stream ends, if it does so before `offset` as of a linearizable read. A node that lags, or that no leader
-/// confirms, may have that event yet.
+/// Returns the stream's end offset if a linearizable read shows that it is before `offset`. Returns `None` if the read
+/// cannot be confirmed, because this node may only be lagging.
 pub(super) async fn ends_before(api: &Api, stream: &str, offset: Offset) -> Option<Offset> {
     let end = async || {
         let page = api.cluster.events(stream.to_owned(), offset, 1, None).await;

@@ -1,4 +1,4 @@
-//! Paths and query strings, with a problem as the answer to what cannot be read.
+//! Extractors for paths and query strings, which reject invalid input with a problem response.
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::Uri;
@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 use super::check_numbers;
 use crate::codes::Refusal;
 
-/// The variable parts of a path.
+/// An extractor for path parameters.
 pub(crate) struct UrlPath<T>(pub T);
 
-/// The parameters behind the question mark.
+/// An extractor for query parameters.
 pub(crate) struct UrlQuery<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for UrlPath<T> {
@@ -30,11 +30,11 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for UrlPath
     }
 }
 
-/// The parameters that a route takes.
+/// The query parameters that a route accepts.
 pub(crate) trait Parameters {
-    /// Their names: one that is not known is refused, because a misspelt limit would otherwise be none.
+    /// The parameter names. Unknown names are rejected, so that a misspelled limit is not silently ignored.
     const NAMES: &'static [&'static str];
-    /// Those of them that are numbers.
+    /// The names of the numeric parameters.
     const NUMBERS: &'static [&'static str] = &[];
 }
 
@@ -70,21 +70,21 @@ impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S
     }
 }
 
-/// The part of a path that stands at that place, from 0 behind the first slash, as the bytes it stands for.
+/// Returns the percent-decoded path segment at a zero-based position.
 pub(crate) fn path_bytes(uri: &Uri, place: usize) -> Bytes {
     let part = uri.path().split('/').nth(place + 1).unwrap_or_default();
     unescape(part.as_bytes()).into()
 }
 
-/// The first parameter of that name, as the bytes it stands for: keys need not be text.
+/// Returns the first query parameter with this name, percent-decoded to bytes because keys need not be UTF-8.
 pub(crate) fn parameter_bytes(uri: &Uri, name: &str) -> Option<Bytes> {
     let mut pairs = uri.query().unwrap_or_default().split('&');
     let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
     Some(unescape(value.replace('+', " ").as_bytes()).into())
 }
 
-/// Percent-escapes as the bytes they stand for (RFC 3986, section 2.1). A percent sign that begins none stands for
-/// itself, as in the URL standard.
+/// Decodes percent-escapes (RFC 3986, section 2.1). As in the URL standard, a percent sign that does not start a valid
+/// escape is retained.
 pub(super) fn unescape(text: &[u8]) -> Vec<u8> {
     let nibble = |at: usize| text.get(at).and_then(|digit| char::from(*digit).to_digit(16));
     let mut bytes = Vec::with_capacity(text.len());

@@ -1,4 +1,4 @@
-//! Answers that go on: records as lines of JSON, or as server-sent events when the client asks for those.
+//! Streaming responses. Records are sent as NDJSON, or as server-sent events if the client requests them.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -9,21 +9,21 @@ use serde::Serialize;
 
 use crate::codes::Refusal;
 
-/// The header with which a client of server-sent events resumes.
+/// The header that a server-sent events client uses to resume.
 const LAST_EVENT_HEADER: &str = "last-event-id";
 
-/// One JSON object on each line.
+/// The media type of NDJSON, which has one JSON object per line.
 pub(super) const LINES: &str = "application/x-ndjson";
-/// Server-sent events.
+/// The media type of server-sent events.
 pub(super) const EVENTS: &str = "text/event-stream";
 
-/// Tells nginx to pass on what comes as it comes; it would hold it back until it has some kilobytes.
+/// Disables response buffering in nginx, which would otherwise hold data back until it has several kilobytes.
 pub(super) const UNBUFFERED: (HeaderName, HeaderValue) = (
     HeaderName::from_static("x-accel-buffering"),
     HeaderValue::from_static("no"),
 );
 
-/// The id of the last record that the client has seen, if it says so.
+/// Parses the id of the last record that the client received, if the request has one.
 pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
     let Some(value) = headers.get(LAST_EVENT_HEADER) else {
         return Ok(None);
@@ -36,31 +36,31 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Refusal>
     }
 }
 
-/// The form in which records are sent.
+/// The format of a streaming response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// One JSON object on each line.
+    /// One JSON object per line.
     Lines,
     /// Server-sent events.
     Events,
 }
 
-/// Records one after the other.
+/// A source of records for a streaming response.
 pub(super) trait Feed: Send + 'static {
-    /// The next bytes of the body: records in their form, or a sign of life; none at the end.
+    /// Returns the next chunk of the body, which contains encoded records or a heartbeat. Returns `None` at the end.
     ///
     /// # Errors
-    /// The feed broke off: the connection is cut, so that nobody takes what came for all there is.
+    /// An error aborts the connection, so that the client cannot mistake a partial response for a complete one.
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, String>> + Send;
 }
 
 impl Form {
-    /// What the client's `Accept` asks for.
+    /// Returns the format that the client's `Accept` header prefers.
     pub fn of(headers: &HeaderMap) -> Form {
         Form::named(preferred(headers, &[LINES, EVENTS]))
     }
 
-    /// That of a media type.
+    /// Returns the format for a media type.
     pub fn named(media_type: &str) -> Form {
         match media_type {
             EVENTS => Form::Events,
@@ -68,12 +68,13 @@ impl Form {
         }
     }
 
-    /// Whether a browser has connected again by itself: it does so at every end, until it gets a 204 (HTML, section 9.2.3).
+    /// Returns whether the request is a browser's automatic reconnection. Browsers reconnect whenever the response
+    /// ends, until they receive a 204 (HTML, section 9.2.3).
     pub fn is_again(self, headers: &HeaderMap) -> bool {
         self == Form::Events && headers.contains_key(LAST_EVENT_HEADER)
     }
 
-    /// Appends one record; `id` is what a client sends back as Last-Event-ID to go on behind it.
+    /// Appends one record. A client sends `id` as `Last-Event-ID` to resume after this record.
     pub fn put(self, id: impl std::fmt::Display, record: &impl Serialize, out: &mut Vec<u8>) -> Result<(), String> {
         if self == Form::Events {
             out.extend_from_slice(format!("id: {id}\ndata: ").as_bytes());
@@ -86,7 +87,7 @@ impl Form {
         Ok(())
     }
 
-    /// What says, while there is nothing else to say, that the connection lives: a comment, or an empty line.
+    /// Returns a keep-alive message for an idle feed: an empty line, or a comment in server-sent events.
     pub fn heartbeat(self) -> Bytes {
         Bytes::from_static(match self {
             Form::Lines => b"\n",
@@ -94,7 +95,7 @@ impl Form {
         })
     }
 
-    /// The answer whose body is the feed.
+    /// Builds a response that streams `feed` in this format.
     pub fn answer(self, feed: impl Feed) -> Response {
         let media_type = match self {
             Form::Lines => LINES,
@@ -104,8 +105,8 @@ impl Form {
     }
 }
 
-/// Of the media types that are offered, the one that the client's `Accept` weighs most. Of those that weigh the same, it is
-/// the last that the client names, or the first of all if it names none.
+/// Returns the offered media type with the highest weight in the client's `Accept` header. Ties go to the last offered
+/// type that the client names explicitly, or else to the first offered type.
 pub(super) fn preferred(headers: &HeaderMap, offered: &[&'static str]) -> &'static str {
     let mut best = (Weight::default(), offered.first().copied().unwrap_or(LINES));
     for media_type in offered {
@@ -117,17 +118,17 @@ pub(super) fn preferred(headers: &HeaderMap, offered: &[&'static str]) -> &'stat
     best.1
 }
 
-/// Whether the client takes that type.
+/// Returns whether the client accepts `media_type`.
 pub(super) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
     Weight::of(headers, media_type) > Weight::default()
 }
 
-/// What a client's `Accept` says of a media type (RFC 9110, section 12.5.1).
+/// The weight of a media type in the client's `Accept` header (RFC 9110, section 12.5.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct Weight {
-    /// 0: it is not taken.
+    /// The quality value multiplied by 1,000. 0 means that the type is not acceptable.
     thousandths: u16,
-    /// By its own name, and not by a range such as `*/*`.
+    /// Whether the header names the type explicitly, as opposed to matching it with a range such as `*/*`.
     is_named: bool,
 }
 
@@ -146,7 +147,7 @@ impl Weight {
             };
         }
         let family = media_type.split('/').next().unwrap_or_default();
-        // The range that says most of the type counts, wherever it stands.
+        // The most specific matching range applies, regardless of its position in the header.
         let fitting = ranges.filter_map(|range| {
             let (range, parameters) = range.split_once(';').unwrap_or((range, ""));
             let closeness = match range.trim() {
@@ -173,7 +174,7 @@ impl Weight {
     }
 }
 
-/// The weight among the parameters of a range; one that cannot be read is as good as none.
+/// Parses the `q` parameter of a media range, in thousandths. A missing or invalid value counts as 1,000.
 fn thousandths(parameters: &str) -> u16 {
     let weight = parameters.split(';').find_map(|parameter| {
         let (name, value) = parameter.split_once('=')?;
@@ -188,7 +189,7 @@ fn thousandths(parameters: &str) -> u16 {
     }
 }
 
-/// The answer whose body is the feed.
+/// Builds a response that streams `feed`.
 pub(super) fn answer(media_type: &'static str, feed: impl Feed) -> Response {
     let chunks = stream::unfold(Some(feed), |feed| async {
         let mut feed = feed?;

@@ -1,5 +1,5 @@
-//! Which requests are answered at all. Nobody is authenticated yet, so a node on a developer's machine must not do what
-//! a page of another site asks the developer's browser for.
+//! Protection against cross-site requests and DNS rebinding. Authentication may be disabled, so a node on a developer's
+//! machine must reject requests that another site makes through the developer's browser.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use client::wire::Code;
 use super::Api;
 use crate::codes::Refusal;
 
-/// What browsers say of a request's origin; no page can change or leave out these headers (Fetch Metadata, section 2).
+/// Headers in which browsers report a request's origin. A page cannot change or omit them (Fetch Metadata, section 2).
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
-/// What a form or a page can send to another site without being asked for leave (Fetch, section 2.2.2).
+/// The content types that a page can send to another site without a CORS preflight (Fetch, section 2.2.2).
 const FORM_TYPES: [&str; 3] = ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
 
-/// Who is at the other end of a request's connection.
+/// The remote address of a request's connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peer(pub SocketAddr);
 
-/// Refuses what a browser was led to ask by another site.
+/// Middleware that rejects browser requests that another site initiated.
 pub(super) async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let peer = request.extensions().get::<Peer>();
     let asked = Asked {
@@ -48,7 +48,7 @@ pub(super) async fn guard(State(api): State<Arc<Api>>, request: Request, next: N
     }
 }
 
-/// What of a request says who asked for it.
+/// The parts of a request that identify its origin.
 struct Asked<'a> {
     method: &'a Method,
     uri: &'a Uri,
@@ -57,7 +57,8 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    /// `allowed` are the names under which proxies show the cluster; `is_node` says whether a name is that of a node.
+    /// Validates the request's host, origin and content type. `allowed` lists the host names under which proxies expose
+    /// the cluster, and `is_node` returns whether a host name belongs to a node.
     fn check(&self, allowed: &[String], is_node: impl Fn(&str) -> bool) -> Result<(), Refusal> {
         let is_allowed = |host: &str| allowed.iter().any(|name| name.eq_ignore_ascii_case(host));
         let asked_for = self.asked_for();
@@ -78,13 +79,13 @@ impl Asked<'_> {
         }
     }
 
-    /// The host that the client meant to reach.
+    /// Returns the host that the client addressed.
     fn asked_for(&self) -> Option<Authority> {
         let host = || self.text(&header::HOST)?.parse().ok();
         self.uri.authority().cloned().or_else(host)
     }
 
-    /// The site whose page asked, where it is another one than this node.
+    /// Returns the origin of the page that sent the request, unless it is this node or an allowed host.
     fn foreign_site(&self, asked_for: Option<&Authority>, is_allowed: impl Fn(&str) -> bool) -> Option<String> {
         let origin = self.headers.get(header::ORIGIN);
         let origin = origin.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
@@ -98,7 +99,7 @@ impl Asked<'_> {
         }
         let is_foreign = match self.text(&FETCH_SITE) {
             Some("same-origin" | "none") => false,
-            // Whoever follows a link to a node's page is to see it.
+            // Allow a user to follow a link to the node's own page.
             Some(_) if self.method.is_safe() && self.text(&FETCH_MODE) == Some("navigate") => false,
             Some(_) => true,
             None => origin.is_some() && !from.is_some_and(|from| is_same(&from, asked_for)),
@@ -106,7 +107,7 @@ impl Asked<'_> {
         is_foreign.then(|| origin.unwrap_or_else(|| "another site".to_owned()))
     }
 
-    /// The content type, where a browser sends one that any site's form can send.
+    /// Returns the content type if the request comes from a browser and uses a type that any site's form can send.
     fn form_type(&self) -> Option<&str> {
         let by_browser = self.headers.contains_key(header::ORIGIN) || self.headers.contains_key(FETCH_SITE);
         let announced = self.text(&header::CONTENT_TYPE).filter(|_| by_browser)?;
@@ -122,13 +123,13 @@ impl Asked<'_> {
     }
 }
 
-/// Names that no foreign DNS server can bring to this machine: addresses themselves, and `localhost` (RFC 6761).
+/// Returns whether `host` is immune to DNS rebinding, because it is an IP address or a `localhost` name (RFC 6761).
 fn is_local(host: &str) -> bool {
     let host = host.to_ascii_lowercase();
     host.parse::<IpAddr>().is_ok() || host == "localhost" || host.ends_with(".localhost")
 }
 
-/// Without the brackets of an IPv6 address, and without the dot that ends a full name.
+/// Removes the brackets of an IPv6 address, and the trailing dot of a fully qualified name.
 fn name_in(host: &str) -> &str {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     bare.unwrap_or(host).trim_end_matches('.')
@@ -139,8 +140,8 @@ fn is_host_of(host: &str, address: &str) -> bool {
     authority.is_ok_and(|authority| name_in(authority.host()).eq_ignore_ascii_case(host))
 }
 
-/// Whether a page of `origin` asks the node that it came from. A proxy may have ended TLS, so the scheme only says
-/// which port was left out.
+/// Returns whether `origin` has the same host and port as the request's target. A proxy may have terminated TLS, so the
+/// scheme only determines the default port.
 fn is_same(origin: &Uri, asked_for: Option<&Authority>) -> bool {
     let port = match origin.scheme_str() {
         Some("https") => 443,
@@ -187,7 +188,7 @@ fn form(announced: &str) -> Refusal {
 mod tests {
     use super::*;
 
-    /// The code that a request over loopback is refused with, if it is, with one header on each line.
+    /// Returns the error code for a loopback request, or `None` if it is accepted. `headers` has one header per line.
     fn check(method: Method, headers: &str) -> Option<&'static str> {
         check_over(true, method, headers)
     }
@@ -261,7 +262,7 @@ mod tests {
             "origin: http://127.0.0.1:7070",
             "sec-fetch-site: none",
             "sec-fetch-site: same-origin",
-            // A proxy that asks under the node's own address.
+            // A proxy that rewrites the host to the node's own address.
             "origin: https://elsewhere.example\nsec-fetch-site: same-origin",
             "origin: https://sea.example\nsec-fetch-site: cross-site",
         ];

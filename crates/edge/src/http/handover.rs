@@ -1,4 +1,4 @@
-//! `/v1/handover`: another cluster takes over from this one.
+//! `/v1/handover`: the source cluster's side of a takeover.
 
 mod lower_level;
 mod stale;
@@ -38,10 +38,11 @@ impl Parameters for CarriedParameters {
     const NAMES: &'static [&'static str] = &["behind"];
 }
 
-/// Who serves this cluster's clients
+/// Show which cluster serves this cluster's clients
 ///
-/// The cluster itself, or another one that has taken over: this one passes on to it whatever is asked of applications and their data. With the
-/// header `Seachange-Here: 1` it answers such a request itself, with what it has.
+/// Either this cluster serves them, or another cluster has taken over. After a takeover, this cluster forwards all
+/// requests for applications and their data to the other cluster. With the header `Seachange-Here: 1`, it serves such a
+/// request from its own data instead.
 #[utoipa::path(
     get, path = "/v1/handover", tag = "migrations", operation_id = "show_handover",
     responses((status = 200, description = "Who does.", body = HandoverRecord), ShowProblems),
@@ -87,9 +88,9 @@ fn successors(catalog: &Catalog) -> String {
 
 /// Hand over to another cluster
 ///
-/// The leader of the cluster that takes over asks for it. Behind a `fence` this cluster holds up what its clients ask for, for some seconds at
-/// most. With `commit` the other one serves; with `lift`, or where neither comes in time, this one does. A `fence` of a takeover
-/// that has ended is refused.
+/// The leader of the target cluster sends this request. After a `fence`, this cluster holds client requests for at most
+/// a few seconds. `commit` makes the target cluster serve. After `lift`, or if neither step arrives in time, this
+/// cluster resumes serving. A `fence` for a takeover that has ended is rejected.
 #[utoipa::path(
     post, path = "/v1/handover", tag = "migrations", operation_id = "hand_over",
     request_body(content = HandoverRequest, description = "Who takes over, and the step.", example = json!({
@@ -168,11 +169,11 @@ async fn propose_unless_stale(
     }
 }
 
-/// Serve again
+/// Resume serving after losing the successor
 ///
-/// Where the cluster that has taken over is lost: this one goes on with what it has, which is all from before, and of later only what had come
-/// back. Whatever the other one still acknowledges is lost too, so it must be down for good: while it answers, this is refused, unless `force` is
-/// given.
+/// Use this if the cluster that took over is lost. This cluster resumes with all data from before the takeover, and
+/// with the later writes that were replicated back to it. Any other write that the successor acknowledges is lost, so
+/// the successor must be down permanently. While it is reachable, the request is rejected unless `force` is set.
 #[utoipa::path(
     post, path = "/v1/handover/reopen", tag = "migrations", operation_id = "reopen",
     request_body(content = Option<ReopenRequest>, description = "May be left out.", example = json!({"force": true})),
@@ -202,7 +203,7 @@ pub(super) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Res
         .await
 }
 
-/// Where a node of one of these clusters answers.
+/// Returns the address of a reachable node of any of these clusters.
 pub(super) async fn answering(api: &Api, clusters: &Heirs) -> Option<String> {
     let is_its = async |(cluster, address): (&ClusterId, &String)| {
         let there = other_cluster(api, std::slice::from_ref(address)).ok()?;
@@ -216,9 +217,9 @@ pub(super) async fn answering(api: &Api, clusters: &Heirs) -> Option<String> {
     asked.await.into_iter().flatten().next()
 }
 
-/// What clients have beside rows and events
+/// Read the client state for a takeover
 ///
-/// Sessions, consumers and timers in the binary form that the cluster that takes over reads, about a mebibyte at a time.
+/// Returns sessions, consumers and timers in the binary format that the target cluster reads, in pages of about 1 MiB.
 #[utoipa::path(
     get, path = "/v1/handover/carried", tag = "migrations", operation_id = "read_carried",
     params(CarriedParameters),

@@ -57,7 +57,8 @@ fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Res
     }
     // `If-Modified-Since` must be ignored on a write (RFC 9110, section 13.1.3).
     let preconditions = [header::IF_MATCH, header::IF_UNMODIFIED_SINCE, header::IF_NONE_MATCH];
-    // A cache revalidates a read with the last one. The resource has no validator that could match, so the full response is correct.
+    // Allow `If-None-Match` on reads, because caches use it to revalidate. The resource has no validator that could
+    // match, so the full response is correct.
     let unsupported = &preconditions[..if method.is_safe() { 2 } else { 3 }];
     match unsupported.iter().find(|name| headers.contains_key(*name)) {
         None => Ok(()),

@@ -35,10 +35,11 @@ impl Parameters for IndexRowsParameters {
     ];
 }
 
-/// Rows in the order of an index
+/// Scan rows by secondary index
 ///
-/// A page of them, as of one index of the log. Nothing comes first, then false, true, numbers and texts. While `more` is true, the
-/// same request with `cursor` set to `next` gives the page behind it.
+/// Returns one page of rows in index order, as of a single log index. Null and missing values sort first, followed by
+/// false, true, numbers and strings. While `more` is true, repeat the request with `cursor` set to `next` to get the
+/// next page.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/indexes/{index}/rows", tag = "reads", operation_id = "scan_index",
     params(
@@ -69,7 +70,7 @@ pub(super) async fn rows(
     };
     let answer = api.read(read, consistency(parameters.consistency)).await;
     let answer = answer.map_err(|refusal| match refusal.0.code {
-        // What a scan of an index may ask wrongly came from this request.
+        // The scan's arguments came from this request, so report misuse as a client error.
         Code::ApplicationMisuse => {
             let detail = &refusal.0.detail;
             Refusal::malformed(format!(
@@ -96,27 +97,27 @@ pub(super) async fn rows(
     }))
 }
 
-/// Where the page begins and ends.
+/// Returns the start and end bounds of the scan. Each is either the JSON filter or an index key from the cursor.
 fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), Refusal> {
     let wanted = Bytes::from(wanted(parameters));
     let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) else {
         return Ok((wanted.clone(), wanted));
     };
     let place = cursor::last(cursor, parameters.reverse);
-    // Where it cannot be understood what is wanted, the scan says so.
+    // Accept the cursor if the filter is invalid, because the scan then reports the better error.
     let place = place.filter(|place| covers(&wanted, place) != Some(false));
     let place = place.ok_or_else(|| cursor::foreign(cursor))?;
     Ok(match parameters.reverse {
         true => (wanted, place),
-        // No row stands between one and its key with a zero byte behind it.
+        // Appending a zero byte gives the smallest index key after the cursor.
         false => ([&place, &[0][..]].concat().into(), wanted),
     })
 }
 
-/// What is wanted, as a scan takes it.
+/// Encodes the parameters as the JSON filter that an index scan expects.
 fn wanted(parameters: &IndexRowsParameters) -> String {
     let quoted = |text: &String| serde_json::Value::from(text.as_str()).to_string();
-    // As it is written: numbers may have more digits than this program counts with.
+    // Pass valid JSON through unchanged, because parsing a number could lose precision.
     let value = |text: &String| match serde_json::from_str::<IgnoredAny>(text) {
         Ok(_) => text.clone(),
         Err(_) => quoted(text),
@@ -133,7 +134,7 @@ fn wanted(parameters: &IndexRowsParameters) -> String {
     format!("{{{}}}", given.collect::<Vec<_>>().join(","))
 }
 
-/// Those of an application, and how far they are.
+/// Returns an application's secondary indexes and their build progress.
 pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<IndexRecord> {
     let indexes = catalog.indexes.get(application).into_iter();
     let indexes = indexes.flat_map(|indexes| indexes.stored.values().map(move |index| (indexes, index)));
@@ -173,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_cursor_goes_on_behind_its_row_and_stays_within_what_is_wanted() {
-        // Two bytes of length, the text "Ada" as an index has it, and the key.
+        // An index key: a two-byte length, the encoded string "Ada", and the row's key.
         let place = b"\0\x06\x07Ada\0\x01k";
         let ask = |equals: &str, reverse: bool| {
             bounds(&IndexRowsParameters {

@@ -1,5 +1,5 @@
-//! Requests that a handler makes of others, in the name of whoever asked for something larger: so that each is checked, decided here or
-//! passed on to the leader as if it had come by itself.
+//! Subrequests that one handler sends to another on behalf of the client. Each subrequest is checked, and handled
+//! locally or forwarded to the leader, as if the client had sent it directly.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -14,7 +14,7 @@ use crate::codes::Refusal;
 /// The largest response: a reply of the maximum size, in base64, with its envelope.
 const RESPONSE_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
-/// What belongs to the outer request alone.
+/// The headers that apply only to the outer request.
 const NOT_PASSED: [header::HeaderName; 6] = [
     header::CONTENT_LENGTH,
     header::CONTENT_ENCODING,
@@ -24,7 +24,7 @@ const NOT_PASSED: [header::HeaderName; 6] = [
     header::EXPECT,
 ];
 
-/// A request with the headers of the outer one.
+/// Builds a subrequest that inherits the outer request's headers.
 pub(super) fn request(
     outer: &HeaderMap,
     (method, path): (Method, &str),
@@ -43,7 +43,7 @@ pub(super) fn request(
     Ok(request)
 }
 
-/// What the answer says, here or from the leader.
+/// Parses the response to a subrequest, which may have come from the leader.
 pub(super) async fn answer<T: DeserializeOwned>(response: Response) -> Result<T, Refusal> {
     let unreadable = |why: String| {
         let what = format!("the answer to a part of this request could not be read: {why}; please report this");

@@ -15,10 +15,10 @@ use crate::codes::{self, Refusal};
 
 problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 
-/// Internal commands of an application
+/// List an application's internal commands
 ///
-/// The commands that only the application's timers can run. Manifests in responses omit the `internal` field, because
-/// clients of 0.2.0 would reject it.
+/// Returns the commands that only the application's timers can run. Manifests in responses omit the `internal` field,
+/// because clients of 0.2.0 would reject it.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),

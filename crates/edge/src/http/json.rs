@@ -1,13 +1,13 @@
-//! Bodies of requests that are JSON objects.
+//! Parsing of JSON request bodies.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use crate::codes::Refusal;
 
-/// A JSON body of a request, with its shape checked.
+/// Parses a JSON request body. `what` describes the expected form for error messages.
 pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, Refusal> {
-    // Serde would fill the fields from it by their position.
+    // Reject arrays, because Serde would assign their elements to the fields by position.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(Refusal::malformed(format!(
             "the body is not {what}: it is an array; nothing was done"
@@ -17,7 +17,7 @@ pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, 
     read.map_err(|error| Refusal::malformed(format!("the body is not {what}: {error}; nothing was done")))
 }
 
-/// The same, where the body may be left out.
+/// Parses an optional JSON request body. An empty body or `null` gives the default value.
 pub(super) fn parse_or_nothing<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, Refusal> {
     match body.is_empty() {
         true => Ok(T::default()),
@@ -25,8 +25,8 @@ pub(super) fn parse_or_nothing<T: DeserializeOwned + Default>(body: &Bytes, what
     }
 }
 
-/// Reads a body in which whole numbers are written as `2.0`. To JSON Schema, and to languages with one type of numbers, they are
-/// the same.
+/// Parses a body in which integers are written like `2.0`. JSON Schema, and languages with a single number type, do not
+/// distinguish that from `2`.
 fn with_whole_numbers<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
     let mut whole = Vec::with_capacity(body.len());
     let (mut in_text, mut escaped, mut at) = (false, false, 0);

@@ -18,10 +18,10 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused]);
 
-/// The cluster's level
+/// Show the cluster's level
 ///
-/// Nodes of two releases may run side by side. What only the newer one knows is switched on by an entry, as a numbered level, once
-/// every member knows it. Until then each node can go back to its old binary.
+/// Nodes of two releases can run side by side. The features of the newer release form a numbered level, which a log
+/// entry enables once every member supports it. Until then, each node can be downgraded to its old binary.
 #[utoipa::path(
     get, path = "/v1/level", tag = "cluster", operation_id = "show_level",
     responses((status = 200, description = "The level, and what stands before the next one.", body = LevelInfo), ShowProblems),
@@ -64,8 +64,8 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
 
 /// Raise the level
 ///
-/// Raises the level by one, permanently. The new level applies from the next entry on, and binaries that do not know it can no
-/// longer start. Repeating the request raises the level again if every member knows a higher one.
+/// Raises the level by one, permanently. The new level applies from the next entry on, and binaries that do not support
+/// it can no longer start. Repeating the request raises the level again if every member supports a higher one.
 #[utoipa::path(
     post, path = "/v1/level/raise", tag = "cluster", operation_id = "raise_level",
     request_body(content = Option<RaiseRequest>, description = "May be left out.", example = json!({"without": ["c"]})),
@@ -107,7 +107,8 @@ pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
 
 /// Hold the level
 ///
-/// It does not rise by itself, and cannot be raised, until it is released: every member can go back to its old binary.
+/// Until the hold is released, the level is not raised automatically and cannot be raised manually. Every member can
+/// therefore still be downgraded to its old binary.
 #[utoipa::path(
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
     responses((status = 200, description = "The entry that holds it.", body = LevelDecided), Problems),
@@ -124,9 +125,10 @@ pub(super) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Resul
         .await
 }
 
-/// Release the level
+/// Release the hold on the level
 ///
-/// It can be raised again, and rises by itself ten minutes after the last member runs a binary that knows the next one.
+/// The level can be raised again. It is raised automatically ten minutes after the last member starts a binary that
+/// supports the next level.
 #[utoipa::path(
     post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
     responses((status = 200, description = "The entry that released it.", body = LevelDecided), Problems),

@@ -42,7 +42,7 @@ pub(super) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), Refusa
     })
 }
 
-/// The parser has already bounded the depth, and so this recursion.
+/// Returns the nesting depth of `value`. The parser has already limited the depth, which bounds this recursion.
 fn depth(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),

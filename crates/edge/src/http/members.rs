@@ -22,9 +22,9 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 problems!(Problems: ANY);
 problems!(ChangeProblems: WRITE, &[Code::ChangeRefused]);
 
-/// The members
+/// List members
 ///
-/// As the node that is asked sees them; how far each one's log reaches is known to the leader only.
+/// Returns the members as seen by the responding node. Only the leader reports each member's replication progress.
 #[utoipa::path(
     get, path = "/v1/members", tag = "cluster", operation_id = "list_members",
     responses((status = 200, description = "By id.", body = MemberList), Problems),
@@ -39,10 +39,11 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
     })
 }
 
-/// Plan who votes
+/// Change the set of voters
 ///
-/// Names all voters to come. They change in one step, however many differ, once those that are new have caught up; whoever votes now and
-/// is not named is no member afterwards. `GET /v1/changes/all` shows how far it is.
+/// The request names the complete set of future voters. After the new voters have caught up, the configuration switches
+/// at once, regardless of how many voters differ. A current voter that is not named is removed from the cluster. `GET
+/// /v1/changes/all` shows the progress.
 #[utoipa::path(
     post, path = "/v1/members", tag = "cluster", operation_id = "change_members",
     request_body(content = MembersRequest, description = "Who votes.", example = json!({"voters": ["a", "b", "d"]})),
@@ -53,9 +54,10 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
     api.planned(request, Body::PlanMembers(plan)).await
 }
 
-/// What a plan of who votes would mean
+/// Dry-run a membership change
 ///
-/// How many more members may fail before, during and after it, given who answers now. Nothing is written.
+/// Reports how many more members can fail before, during and after the change, based on which members are currently
+/// reachable. Nothing is written.
 #[utoipa::path(
     post, path = "/v1/members/dry-run", tag = "cluster", operation_id = "dry_run_members",
     request_body(content = MembersRequest, description = "As for `POST /v1/members`.",
@@ -68,7 +70,7 @@ pub(super) async fn look_ahead(State(api): State<Arc<Api>>, request: Request) ->
     let outlook = outlook.map_err(|error| codes::of_submit(&error))?;
     let mut catalog = Catalog::clone(&api.cluster.catalog());
     let refused = machine::change::check_members(&catalog, &plan).or_else(|| outlook.degrades(&plan));
-    // So that they are told by their names.
+    // Add the expected nodes to this copy of the catalog, so that their names can be resolved.
     catalog.expect(&plan.beside.expected);
     let name = |node: &NodeId| catalog.node_name(*node);
     Ok(Json(MembersOutlook {
@@ -97,10 +99,10 @@ pub(super) async fn look_ahead(State(api): State<Arc<Api>>, request: Request) ->
     }))
 }
 
-/// Have a member lead, or say that it is about to be stopped
+/// Transfer leadership to a member, or drain it
 ///
-/// Exactly one of the two. Whether it leads then shows in `GET /v1/members`. A drain is refused if the remaining healthy voters
-/// that are not drained would not be a majority.
+/// Set exactly one of `lead` and `drained`. `GET /v1/members` shows whether the transfer succeeded. A drain is rejected
+/// if the remaining healthy, undrained voters would not form a quorum.
 #[utoipa::path(
     post, path = "/v1/members/{member}", tag = "cluster", operation_id = "note_member",
     params(("member" = String, Path, description = "Its name or id.", example = "b")),
@@ -179,7 +181,7 @@ async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Ref
     Ok((request, plan))
 }
 
-/// Whether that is the name of one whose node does not exist yet, with its address.
+/// Returns whether `name` is a `NAME=HOST:PORT` specification of a node that does not exist yet.
 fn is_expected(catalog: &Catalog, name: &str) -> bool {
     name.contains('=') && !catalog.cluster.nodes.values().any(|node| node.name == name)
 }
@@ -204,7 +206,7 @@ fn expected(names: &[String]) -> Result<Vec<Newcomer>, Refusal> {
         .collect()
 }
 
-/// The members of those names or ids.
+/// Resolves member names or ids to node ids. Unknown, ambiguous and duplicate names are rejected.
 pub(super) fn named(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<NodeId>, Refusal> {
     let members = || catalog.cluster.nodes.keys().copied();
     let refused = |why: &str| Refusal::new(Code::ChangeRefused, format!("{why}; nothing was done"));

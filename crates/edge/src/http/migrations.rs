@@ -1,4 +1,4 @@
-//! `GET` and `POST /v1/migrations`, and `POST /v1/migrations/{migration}`: rows that come from another cluster.
+//! `GET` and `POST /v1/migrations`, and `POST /v1/migrations/{migration}`: copying rows from another cluster.
 
 use std::sync::Arc;
 
@@ -26,14 +26,14 @@ use crate::codes::Refusal;
 use crate::forward::Forward;
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, OTHER_CLUSTER_TIME_MAX, ROWS_BODY_BYTES_MAX};
 
-/// Rows a second where nobody has said otherwise: as many as come.
+/// The default rate limit, in rows per second. It is high enough to be effectively unlimited.
 const RATE_DEFAULT: u64 = 1_000_000;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused, Code::UnknownApplication, Code::UnknownTable]);
 problems!(SteerProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
-/// All migrations that are kept
+/// List the retained migrations
 #[utoipa::path(
     get, path = "/v1/migrations", tag = "migrations", operation_id = "list_migrations",
     responses((status = 200, description = "By id.", body = MigrationList), ListProblems),
@@ -56,9 +56,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationLi
 
 /// Copy rows from another cluster
 ///
-/// The leader reads the tables there while they serve, and goes on where it was after any interruption; with `follow` it takes what changes
-/// too, until it is stopped (`POST /v1/changes/{change}/abort`). Rows that are here already under the same keys are replaced. Collections
-/// of documents that are missing here are made.
+/// The leader reads the source cluster's tables while the source keeps serving, and resumes after any interruption.
+/// With `follow`, it also replicates later writes until the migration is stopped (`POST /v1/changes/{change}/abort`).
+/// Existing rows with the same keys are replaced. Collections that are missing in this cluster are created.
 #[utoipa::path(
     post, path = "/v1/migrations", tag = "migrations", operation_id = "plan_migration",
     request_body(content = MigrationRequest, description = "What is to come, and from where.", example = json!({
@@ -112,12 +112,12 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     api.planned(request, Body::PlanMigration(plan)).await
 }
 
-/// By the log's time, which is the same for whoever leads.
+/// Returns the deadline in log time, which stays consistent across leader changes.
 fn deadline(api: &Api, within_ms: Option<u64>) -> Option<TimeMs> {
     within_ms.map(|within| TimeMs(api.now().log.0.saturating_add(within)))
 }
 
-/// The migration that does the same already: asked for again, it is that one.
+/// Returns a running migration with the same source and tables, so that a repeated request is idempotent.
 fn under_way(
     catalog: &Catalog,
     cluster: ClusterId,
@@ -132,10 +132,10 @@ fn under_way(
     all.find(same).map(|(id, ..)| id)
 }
 
-/// Send rows
+/// Send rows to a migration
 ///
-/// To a migration that was planned without the addresses of another cluster. They are written as if they had come from one; a row that
-/// cannot be taken ends it, and says why.
+/// The migration must have been planned without source addresses. The rows are written as if they had been read from a
+/// source cluster. Processing stops at the first row that cannot be imported, and the response gives the reason.
 #[utoipa::path(
     post, path = "/v1/migrations/{migration}/rows", tag = "migrations", operation_id = "send_rows",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
@@ -214,9 +214,9 @@ pub(super) async fn take(
     .await
 }
 
-/// Steer a migration
+/// Pause, resume or throttle a migration
 ///
-/// Pauses it, lets it go on, sets its pace, and leaves a row out that cannot be taken.
+/// The request can also skip a row that cannot be imported.
 #[utoipa::path(
     post, path = "/v1/migrations/{migration}", tag = "migrations", operation_id = "steer_migration",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
@@ -243,7 +243,7 @@ pub(super) async fn steer(
         .await
 }
 
-/// Plans that somebody sends the rows.
+/// Plans a migration whose rows are sent by a client.
 async fn plan_sent(api: &Arc<Api>, request: Forward, asked: &MigrationRequest) -> Result<Response, Refusal> {
     let mut tables = Vec::new();
     for table in &asked.tables {
@@ -273,7 +273,7 @@ async fn plan_sent(api: &Arc<Api>, request: Forward, asked: &MigrationRequest) -
     api.planned(request, Body::PlanMigration(plan)).await
 }
 
-/// What asks another cluster for what it has itself.
+/// Returns a client for another cluster. Its requests are served by that cluster itself, even after a handover.
 pub(super) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, Refusal> {
     let options = Options::new(addresses).named("another cluster");
     let there = Admin::new(api.environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX));
@@ -281,14 +281,14 @@ pub(super) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, Re
     Ok(there.here())
 }
 
-/// The other cluster, and the tables that the application has there.
+/// Returns the source cluster's id and the application's tables in that cluster.
 async fn look_there(there: &Admin, application: &str) -> Result<(ClusterId, TableList), Refusal> {
     let cluster = cluster_of(&there.status().await.map_err(no_answer)?)?;
     let tables = there.tables(application).await.map_err(no_answer)?;
     Ok((cluster, tables))
 }
 
-/// Which cluster that is.
+/// Parses the cluster id in a status response.
 pub(super) fn cluster_of(status: &Status) -> Result<ClusterId, Refusal> {
     let cluster = u64::from_str_radix(&status.cluster, 16).map(ClusterId);
     cluster.map_err(|error| {
@@ -304,14 +304,14 @@ pub(super) fn no_answer(error: Error) -> Refusal {
             format!("in the other cluster, {}; nothing was done", problem.detail),
         ),
         _ => Refusal::new(
-            // Another node here would find no more.
+            // The code is not retryable, because another node of this cluster would get the same result.
             Code::ChangeRefused,
             format!("the other cluster gave no answer that could be used: {error}; nothing was done"),
         ),
     }
 }
 
-/// The streams that an application emits there.
+/// Returns the application's streams in the source cluster, excluding table feeds.
 async fn streams_of(there: &Admin, application: &str) -> Result<Vec<String>, Refusal> {
     let streams = there.streams().await.map_err(no_answer)?.streams.into_iter();
     let names = streams.map(|stream| stream.name);
@@ -331,14 +331,15 @@ fn add_implicit_streams(api: &Api, application: &str, streams: &mut Vec<String>)
     }
 }
 
-/// All tables that both clusters have; of documents, all that are there.
+/// Returns all tables that exist in both clusters. For `documents`, it first creates the missing collections.
 async fn of_both(
     api: &Arc<Api>,
     headers: &HeaderMap,
     (there, application): (&Admin, &str),
     tables: &TableList,
 ) -> Result<Vec<MigrationTable>, Refusal> {
-    // The first of them may bring the application, with tables of its own.
+    // Creating the first collection may install the application and its internal tables, so read the catalog
+    // afterwards.
     for table in &tables.tables {
         require(api, headers, there, (application, &table.name, &table.name)).await?;
     }
@@ -399,7 +400,7 @@ async fn read_tables(
     Ok(read)
 }
 
-/// The program as it sees a row of the application.
+/// Adapts a user's program to the application's row format.
 fn of_document(application: &str, program: Option<&String>) -> String {
     match program {
         Some(program) if application == collections::APPLICATION => within_document(program),
@@ -407,8 +408,8 @@ fn of_document(application: &str, program: Option<&String>) -> String {
     }
 }
 
-/// The same program for a row of a collection, which has the document within it. Files stay as they are, and a document that was changed has
-/// another state than the one that it comes from.
+/// Wraps a program so that it transforms the document inside a collection's row. Files are left unchanged, and a
+/// transformed document gets a different ETag.
 fn within_document(program: &str) -> String {
     format!(
         ".document as $row | if $row.value then $row else ({{key, document: $row.document}} | ({program}\n)) as $new | \
@@ -416,7 +417,7 @@ fn within_document(program: &str) -> String {
     )
 }
 
-/// Makes a collection that is missing here, with the rules that it has there.
+/// Creates a collection that is missing in this cluster, with its rules from the source cluster.
 async fn require(
     api: &Arc<Api>,
     headers: &HeaderMap,

@@ -1,5 +1,5 @@
-//! The HTTP API under `/v1`: one file for each resource, all of them in the table of `routes.rs`, errors as problem
-//! details.
+//! The HTTP API under `/v1`. Each resource has its own module, `routes.rs` lists all routes, and errors are returned as
+//! problem details.
 
 mod access;
 mod apps;
@@ -109,11 +109,11 @@ pub(crate) use openapi::text as openapi_text;
 pub(crate) use programs::show as show_programs;
 pub(crate) use routes::{is_operators, routes};
 
-/// In the answer to a write: the entry that decided it, so that a node that passes the answer on can wait until its own
-/// state shows it.
+/// The response header with the index of the entry that applied a write. A node that relays the response uses it to
+/// wait until its own state includes the write.
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("seachange-index");
 
-/// What the handlers share.
+/// The state shared by all HTTP handlers.
 pub(crate) struct Api {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
@@ -125,7 +125,7 @@ pub(crate) struct Api {
     documents: Option<Documents>,
     uploads: Semaphore,
     blobs: Semaphore,
-    /// The node is about to stop, and serves on for a while.
+    /// Signals that the node is about to stop, although it still serves requests.
     leaving: Stop,
     stopping: Stop,
     binary: String,
@@ -168,7 +168,7 @@ impl Api {
         }
     }
 
-    /// Reads a write whole, so that it can be done here or passed on.
+    /// Buffers a write request, so that it can be handled locally or forwarded.
     async fn take(&self, request: Request, bytes_max: usize, what: &str) -> Result<Forward, Refusal> {
         let as_is = false;
         self.take_expected(request, body::Expected { bytes_max, what, as_is })
@@ -181,7 +181,7 @@ impl Api {
         Ok(Forward::new(&parts, body))
     }
 
-    /// Brings a control entry into the log, here or at the leader.
+    /// Proposes a control entry, either locally or through the leader.
     async fn propose(&self, request: Forward, body: Body, repeatable: bool) -> Result<Routed<Decision>, Refusal> {
         self.doorkeeper
             .foresee(&request.asker(), &body.wish(&self.cluster.catalog()))?;
@@ -191,7 +191,7 @@ impl Api {
             time_max: self.limits.request_time_max,
             request,
         };
-        // A node that has just started knows only later what the log has a place for.
+        // Read the catalog on every attempt, because a newly started node may not know the cluster's level yet.
         let propose = || async {
             let body = work.request.asked(body.clone(), &self.cluster.catalog());
             let proposal = self.router.propose(&work, &body);
@@ -211,7 +211,8 @@ impl Api {
         }
     }
 
-    /// The same for an entry that is done or refused: answers with what `answer` makes of its index, once this node shows it.
+    /// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and builds the
+    /// response from its index with `answer`.
     async fn done<T: Serialize>(
         &self,
         request: Forward,
@@ -229,8 +230,8 @@ impl Api {
         }
     }
 
-    /// The same for the plan of a change: answers with its id. A second plan would be refused because of the first, so it is not sent
-    /// twice.
+    /// Proposes the plan of a change, and responds with the change's id. The proposal is not retried, because a second
+    /// plan would conflict with the first.
     async fn planned(&self, request: Forward, body: Body) -> Result<Response, Refusal> {
         match self.propose(request, body, false).await? {
             Routed::Here(Decision::Planned(change)) => {
@@ -243,7 +244,8 @@ impl Api {
         }
     }
 
-    /// As [`Api::done`] for what nodes register, until `next` names none: others may register meanwhile.
+    /// Proposes node registrations until `next` returns none, and then responds like [`Api::done`]. `next` is
+    /// reevaluated after each entry, because other nodes may register concurrently.
     async fn registered<T: Serialize>(
         &self,
         request: Forward,
@@ -252,7 +254,7 @@ impl Api {
     ) -> Result<Response, Refusal> {
         let mut asked = BTreeSet::new();
         loop {
-            // Their indexes are not told: what this shows is not before them.
+            // A registration does not report its index, so use the catalog's index, which is at least as high.
             let (index, catalog) = self.decided_catalog().await?;
             let Some(node) = next(&catalog).pop() else {
                 return Ok(decided(index, answer(index)));
@@ -271,14 +273,14 @@ impl Api {
         }
     }
 
-    /// Waits a little until this node shows what the leader has answered.
+    /// Waits briefly until this node has applied the entry that the leader's response refers to.
     async fn show_here(&self, decided: Option<Index>) {
         if let Some(index) = decided {
             self.caught_up(index).await;
         }
     }
 
-    /// What time it is, as near as a node can tell it without the log: for showing how long something has lasted.
+    /// Estimates the current log time without reading the log. The estimate is used to display durations.
     fn now(&self) -> Now {
         let ahead_ms = self.cluster.status().log_ahead_ms / 1000 * 1000;
         Now {
@@ -287,8 +289,8 @@ impl Api {
         }
     }
 
-    /// Waits a little until this node shows what was decided at `index`: whoever asks next is to see it. A node that is
-    /// far behind, or parked, does not hold the answer back for longer.
+    /// Waits briefly until this node has applied `index`, so that the client's next request sees the write. The wait is
+    /// bounded, so a lagging or parked node does not delay the response indefinitely.
     async fn caught_up(&self, index: Index) {
         let _ = timeout(
             &self.environment,
@@ -298,12 +300,12 @@ impl Api {
         .await;
     }
 
-    /// Reads, and reads again while no leader can confirm it and the time allows.
+    /// Performs a read, retrying until the deadline while no leader can confirm it.
     async fn read(&self, read: machine::Read, consistency: machine::Consistency) -> Result<ReadAnswer, Refusal> {
         self.confirmed(|| self.cluster.read(read.clone(), consistency)).await
     }
 
-    /// What this node shows is as fresh as was asked for; gives the index that it shows at least.
+    /// Waits until this node's state satisfies `consistency`, and returns a lower bound on its applied index.
     async fn shown(&self, consistency: machine::Consistency) -> Result<Index, Refusal> {
         match consistency {
             machine::Consistency::Linearizable => self.confirmed(|| self.cluster.fresh()).await,
@@ -311,12 +313,13 @@ impl Api {
         }
     }
 
-    /// The catalog with all that the cluster had decided before this was asked, and an index that it is not older than.
+    /// Returns a catalog that reflects everything committed before this call, and a lower bound on its index.
     ///
-    /// Without a majority, and on a parked node, it is what this node has: whoever mends the cluster must see that.
+    /// Without a quorum, or on a parked node, this returns the local catalog, because operators need it to repair the
+    /// cluster.
     ///
     /// # Errors
-    /// This node is behind, and will show it later.
+    /// Returns `unavailable` if this node is still catching up.
     async fn decided_catalog(&self) -> Result<(Index, Arc<Catalog>), Refusal> {
         let fresh = async {
             while let Err(ReadError::Unconfirmed(_)) = self.cluster.fresh().await {
@@ -328,7 +331,7 @@ impl Api {
             && timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh)
                 .await
                 .is_err();
-        // The status is taken first: what the catalog shows is then never older than the index says.
+        // Read the status first, so that the catalog is never older than the returned index.
         let status = self.cluster.status();
         if is_late && status.applied < status.committed && status.parked.is_none() {
             return Err(Refusal::new(
@@ -343,7 +346,8 @@ impl Api {
         Ok((status.applied, self.cluster.catalog()))
     }
 
-    /// Tries what a leader must confirm, again and again while none can and the time allows.
+    /// Runs an operation that needs the leader's confirmation, retrying with backoff until the deadline while no leader
+    /// can confirm it.
     async fn confirmed<'a, T>(&self, attempt: impl Fn() -> Pending<'a, Result<T, ReadError>>) -> Result<T, Refusal> {
         let deadline = self.environment.clock.now() + self.limits.hold_max;
         let mut pause = limits::REROUTE_PAUSE;
@@ -369,7 +373,7 @@ impl Api {
     }
 }
 
-/// What time it is in the log, which may be ahead of the clocks.
+/// The current log time, and how far it is ahead of the wall clock.
 #[derive(Debug, Clone, Copy, Default)]
 struct Now {
     log: TimeMs,
@@ -377,7 +381,7 @@ struct Now {
 }
 
 impl Now {
-    /// When the clocks show that log time, in milliseconds.
+    /// Converts a log time to wall-clock time, in milliseconds.
     fn by_clock(self, time: TimeMs) -> u64 {
         time.0.saturating_sub(self.ahead_ms)
     }
@@ -387,7 +391,7 @@ fn index_of(headers: &HeaderMap) -> Option<Index> {
     headers.get(INDEX_HEADER)?.to_str().ok()?.parse().ok().map(Index)
 }
 
-/// The answer to a write that an entry decided.
+/// Builds the response to a write that was applied at `index`.
 fn decided(index: Index, answer: impl Serialize) -> Response {
     ([(INDEX_HEADER, HeaderValue::from(index.0))], Json(answer)).into_response()
 }
@@ -399,7 +403,8 @@ fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {
     }
 }
 
-/// The largest number that the API's description names (`int64`). No larger one means anything, and many languages have none.
+/// The largest integer in the OpenAPI description (`int64`). Larger values have no use, and many languages cannot
+/// represent them.
 const NUMBER_MAX: u64 = i64::MAX as u64;
 
 fn check_numbers(numbers: impl IntoIterator<Item = Option<u64>>) -> Result<(), Refusal> {

@@ -20,10 +20,10 @@ use crate::router::{Routed, Work};
 
 problems!(Problems: WRITE, &[Code::ModuleInvalid, Code::ModuleDigestMismatch, Code::ModuleIncomplete]);
 
-/// Send a module
+/// Upload a module
 ///
-/// Brings the code of a version into the log, where every node finds it. It is checked before anything is written, and
-/// may be sent again.
+/// Writes a version's code to the log, which replicates it to every node. The module is validated before anything is
+/// written. The request is safe to retry.
 #[utoipa::path(
     put, path = "/v1/modules/{module}", tag = "changes", operation_id = "store_module",
     params(("module" = String, Path, pattern = "^[0-9a-f]{64}$", description = "The SHA-256 of the bytes, 64 hexadecimal digits.")),
@@ -50,7 +50,7 @@ pub(super) async fn store(
     let bytes = request.body.clone();
     let work = Work {
         bytes: bytes.len(),
-        // Pieces that are there already change nothing.
+        // Retrying is safe, because chunks that are already stored are ignored.
         repeatable: true,
         time_max: api.limits.request_time_max.saturating_mul(MODULE_TIME_FACTOR),
         request,
@@ -76,12 +76,12 @@ pub(super) async fn store(
     }
 }
 
-/// Checks the module and brings it into the log.
+/// Validates the module and writes it to the log.
 async fn bring(api: &Api, work: &Work, digest: Digest, bytes: Bytes) -> Result<Result<Index, Refusal>, SubmitError> {
     let status = api.cluster.status();
     let leads = status.leader == Some(status.node);
     if !leads && (status.leader.is_none() || !api.router.passes(&work.request)) {
-        // The leader gets it whole, and checks it: once is enough.
+        // The entire request is forwarded to the leader, which validates it, so skip validation here.
         return Err(SubmitError::NotLeader { leader: status.leader });
     }
     if let Err(refusal) = check(api, digest, bytes.clone()).await {
@@ -90,7 +90,7 @@ async fn bring(api: &Api, work: &Work, digest: Digest, bytes: Bytes) -> Result<R
     propose_pieces(api, work, digest, &bytes).await
 }
 
-/// Digest and content. They take a processor for a while, on a thread of their own.
+/// Validates the module's digest and content on a worker thread, because the check is CPU-intensive.
 async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), Refusal> {
     let (answer, answered) = oneshot::channel();
     let module_check = api.module_check.clone();
@@ -102,7 +102,7 @@ async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), Refusal> {
                 Refusal::new(code, format!("{text}; nothing was done"))
             }),
         });
-        // Nobody waits any more when the client has gone.
+        // A send error means that the client has disconnected.
         let _ = answer.send(checked);
     });
     answered.await.unwrap_or_else(|_| {
@@ -138,13 +138,13 @@ async fn propose_pieces(
 ) -> Result<Result<Index, Refusal>, SubmitError> {
     let status = api.cluster.status();
     let mut last = status.applied;
-    // What another node shows may be gone at the leader.
+    // Only the leader can skip stored chunks. Chunks in a follower's state may already be deleted on the leader.
     let leads = status.leader == Some(status.node);
     let catalog = api.cluster.catalog();
     let known = catalog.modules.get(&module).filter(|_| leads);
     let here = known.map_or(0, |module| module.bytes_here);
-    // The last piece is sent again where all are here: whoever sends a module is about to plan with it, and it is not to be
-    // deleted before that.
+    // Always send the last chunk, even if it is stored. That keeps the module from being garbage-collected before the
+    // client plans a change with it.
     let last_piece = (bytes.len() - 1) / MODULE_CHUNK_BYTES * MODULE_CHUNK_BYTES;
     let mut at = usize::try_from(here).unwrap_or(usize::MAX).min(last_piece);
     while at < bytes.len() {

@@ -1,4 +1,4 @@
-//! What a manifest says of rows that come from tables of the version before, as the log has it and back.
+//! Conversion of a manifest's table moves between their API form and their form in the log.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use super::Api;
 use crate::codes::{self, Refusal};
 use crate::limits::MOVED_COUNTED;
 
-/// The moves of a manifest. Where fields leave a table that the version still names, the rest of its rows move to the new one of that
-/// name.
+/// Converts a manifest's moves. If fields move out of a table that the version still declares, this adds an implicit
+/// move of the remaining fields to the new table of the same name.
 ///
 /// # Errors
-/// What contradicts itself, for people.
+/// Returns a human-readable message if a move has conflicting options.
 pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> {
     let since = |spec: &MoveSpec| Version(spec.since.unwrap_or(manifest.version));
     let mut moves = Vec::new();
@@ -36,7 +36,7 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> 
             moves.push(TableMove {
                 from: spec.from.clone(),
                 to: spec.from.clone(),
-                // As long as one of them is due, the rest moves too.
+                // The remaining fields must move whenever any move out of this table applies.
                 since: leaving.map(since).max().unwrap_or(since(spec)),
                 there: rest.clone(),
                 back: rest,
@@ -62,7 +62,7 @@ fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
             program(spec.document.as_ref(), spec.query.as_ref()),
             program(spec.back.as_ref(), spec.back_query.as_ref()),
         ),
-        // The same fields go there and back.
+        // Both directions move the same fields.
         false => {
             let fields = pointers(&spec.fields);
             let picked = Some(MoveProgram::Pick { fields });
@@ -97,14 +97,14 @@ fn by(program: MoveProgram) -> Direction {
     }
 }
 
-/// Each once, with its first slash.
+/// Returns the fields as deduplicated JSON pointers with a leading slash.
 fn pointers<'f>(fields: impl IntoIterator<Item = &'f String>) -> Vec<String> {
     let pointer = |field: &String| format!("/{}", field.strip_prefix('/').unwrap_or(field));
     let all: BTreeSet<String> = fields.into_iter().map(pointer).collect();
     all.into_iter().collect()
 }
 
-/// The moves that a version declares, as its manifest said.
+/// Returns a version's moves as they were declared in its manifest.
 pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
     let moves = contract.into_iter().flat_map(|contract| &contract.moves);
     let is_rest = |one: &&TableMove| matches!(one.there.document, Some(MoveProgram::Keep { .. }));
@@ -120,7 +120,7 @@ pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
         Some(MoveProgram::Pick { fields }) => fields.clone(),
         _ => Vec::new(),
     };
-    // What a table keeps where fields leave it goes without saying.
+    // Omit the implicit moves of remaining fields, which the manifest did not declare.
     let shown = moves.filter(|one| !is_rest(one)).map(|one| MoveSpec {
         from: one.from.clone(),
         to: one.to.clone(),
@@ -136,7 +136,7 @@ pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
     shown.collect()
 }
 
-/// How far the moves of an application are.
+/// Returns the progress of an application's moves.
 pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
     let moving = catalog.moving(application).into_iter();
     let moves = moving.flat_map(|moving| moving.moves.iter().map(move |one| (moving, one)));
@@ -157,8 +157,8 @@ pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
     records.collect()
 }
 
-/// What the moves of a plan come to: rows and bytes that are written, and how long that takes. They are counted here, for as long as
-/// somebody waits.
+/// Estimates the rows, bytes and time that a plan's moves require. It scans the local tables for a limited time, and
+/// reports a lower bound if that time runs out.
 pub(super) async fn size(
     api: &Api,
     plan: &PlanApplication,

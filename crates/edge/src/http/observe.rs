@@ -1,4 +1,4 @@
-//! `GET /metrics`, `GET /v1/traces`, and what is counted and told of every request.
+//! `GET /metrics`, `GET /v1/traces`, and the middleware that records metrics and traces for every request.
 
 use std::sync::Arc;
 
@@ -15,19 +15,20 @@ use super::{Api, index_of, status};
 use crate::forward::ASKED_BY_NODE;
 use crate::observe::{Answered, Notes, Parent};
 
-/// Prometheus' text format.
+/// The media type of the Prometheus text format.
 const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Where the cluster has gone on without a majority of its members: how often, and one.
+/// The response header with the cluster's epoch: the number of recoveries from a lost quorum, plus one. It is sent only
+/// after a recovery.
 const EPOCH: HeaderName = HeaderName::from_static("seachange-epoch");
 const TRACE: HeaderName = HeaderName::from_static(TRACE_HEADER);
-/// The parts of a route that tell a command.
+/// The path segment that identifies a command route.
 const COMMANDS: &str = "/commands";
 
 problems!(NoProblems: ANY);
 
-/// What this node counts and times
+/// Get this node's metrics
 ///
-/// In Prometheus' text format; docs/reference/metrics.md explains each.
+/// Returns the metrics in the Prometheus text format. docs/reference/metrics.md describes each metric.
 #[utoipa::path(
     get, path = "/metrics", tag = "cluster", operation_id = "metrics",
     responses((status = 200, description = "The page.", body = String, content_type = "text/plain"), NoProblems),
@@ -40,9 +41,9 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
 }
 
-/// The ways of recent commands
+/// List traces of recent commands
 ///
-/// The last ones that were traced, and the slowest: each with its stages.
+/// Returns the most recent and the slowest traces, each with its stage timings.
 #[utoipa::path(
     get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
     responses((status = 200, description = "Traces.", body = TraceList), NoProblems),
@@ -51,7 +52,7 @@ pub(super) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
     Json(api.router.observer.traces())
 }
 
-/// Around every request.
+/// Middleware that records metrics and traces for every request, and adds the `Date` and epoch headers.
 pub(super) async fn observe(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let observer = &api.router.observer;
     let matched = request.extensions().get::<MatchedPath>().cloned();
@@ -98,7 +99,7 @@ pub(super) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     response
 }
 
-/// Who wants the stages of a command.
+/// The party that requested a command's stage timings.
 #[derive(PartialEq, Eq)]
 enum Asked {
     Not,
@@ -116,7 +117,8 @@ impl Asked {
     }
 }
 
-/// Application and command in `/v1/apps/{app}/commands/{command}`, where they are names.
+/// Extracts the application and command from `/v1/apps/{app}/commands/{command}`. A missing or invalid name becomes an
+/// empty string.
 fn names_of(path: &str) -> (String, String) {
     let mut parts = path.split('/').skip(3).step_by(2);
     let mut name = || {
@@ -131,7 +133,7 @@ fn trace_of(value: &HeaderValue) -> Option<Trace> {
 }
 
 fn answer_with(trace: &Trace, response: &mut Response) {
-    // Names and numbers only: all of it may stand in a header.
+    // A trace contains only names and numbers, so its JSON is a valid header value.
     let text = serde_json::to_string(trace).unwrap_or_default();
     if let Ok(value) = HeaderValue::from_str(&text) {
         response.headers_mut().insert(TRACE, value);

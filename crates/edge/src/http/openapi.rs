@@ -1,4 +1,4 @@
-//! `GET /v1/openapi.json`: the API's description, made from the handlers.
+//! `GET /v1/openapi.json`: the OpenAPI description, generated from the handlers.
 
 use std::sync::LazyLock;
 
@@ -17,7 +17,7 @@ use super::takes::Takes;
 
 problems!(Problems: ANY);
 
-/// In the order in which a newcomer meets them.
+/// The tags and their descriptions, in the order in which a new user needs them.
 const TAGS: [(&str, &str); 11] = [
     (
         "commands",
@@ -58,7 +58,7 @@ const ABOUT: &str = "Commands, reads, streams and changes of a Seachange cluster
     stable `code`; `GET /v1/errors` explains each. The examples work against the application `ledger` of the tour: \
     `seachange app install apps/ledger-1`.";
 
-/// The document.
+/// Builds the OpenAPI document.
 pub(crate) fn document() -> utoipa::openapi::OpenApi {
     let mut document = Described::openapi();
     let license = env!("CARGO_PKG_LICENSE");
@@ -76,10 +76,10 @@ pub(crate) fn document() -> utoipa::openapi::OpenApi {
     document
 }
 
-/// The document as it is served.
+/// Returns the OpenAPI document as it is served, in JSON.
 pub(crate) fn text() -> Bytes {
     static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
-        // A document of strings, numbers and maps: that it can be written is a test's business.
+        // Serialization cannot fail for strings, numbers and maps, and a test verifies the output.
         let mut value = serde_json::to_value(document()).unwrap_or_default();
         precise::settle_document(&mut value);
         plain(&mut value);
@@ -89,7 +89,7 @@ pub(crate) fn text() -> Bytes {
     TEXT.clone()
 }
 
-/// How to sign in, and where nobody has to.
+/// Adds the security scheme, and marks the routes that need no credentials.
 fn name_credentials(document: &mut Value) {
     document["components"]["securitySchemes"] = json!({"token": {
         "type": "http",
@@ -103,7 +103,7 @@ fn name_credentials(document: &mut Value) {
     }
 }
 
-/// Rust's links in descriptions mean nothing outside: [`Row`] becomes `Row`.
+/// Converts rustdoc links in descriptions to plain code spans: [`Row`] becomes `Row`.
 fn plain(value: &mut Value) {
     match value {
         Value::String(text) if text.contains("[`") => *text = text.replace("[`", "`").replace("`]", "`"),
@@ -113,9 +113,9 @@ fn plain(value: &mut Value) {
     }
 }
 
-/// This description of the API
+/// Get the OpenAPI description
 ///
-/// OpenAPI 3.1, made from the handlers themselves.
+/// Returns an OpenAPI 3.1 document that is generated from the handlers.
 #[utoipa::path(
     get, path = "/v1/openapi.json", tag = "about", operation_id = "openapi",
     responses((status = 200, description = "The document.", body = Object), Problems),

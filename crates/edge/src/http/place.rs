@@ -1,4 +1,4 @@
-//! Where somebody who follows a table stands, as a text that any node understands.
+//! Cursors for table feeds. A cursor is a string that is valid on every node.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use machine::{HistoryId, Index, Offset};
 
 use super::cursor;
 
-/// A position in a feed, as clients hold it.
+/// A position in a feed, in the form that clients receive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FeedCursor {
     pub place: Place,
@@ -47,23 +47,25 @@ impl FromStr for FeedCursor {
     }
 }
 
-/// Where a follower stands.
+/// A reader's position in a table's feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
     /// Before the first row.
     Begin,
-    /// Before the changes of that entry.
+    /// Before the changes of the entry at this index.
     Entry(Index),
-    /// In the feed that an entry has switched on.
+    /// Within the feed that was enabled at the log index `since`.
     Feed { since: Index, at: InFeed },
 }
 
-/// Where in a feed.
+/// A position within an enabled feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum InFeed {
-    /// Among the rows, behind that key; the last of them were read as of that entry. Then come the changes since the first page.
+    /// In the initial rows, after the key `after`. The most recent page was read at the log index `last`. The changes
+    /// since the first page follow the rows, starting at offset `next`.
     Rows { next: Offset, last: Index, after: Bytes },
-    /// Before that event. All rows have come as they were with an entry once its changes have.
+    /// Before the change event at offset `next`. If `complete` is set, the initial rows are consistent once the changes
+    /// up to that log index have been sent.
     Changes { next: Offset, complete: Option<Index> },
 }
 

@@ -1,4 +1,5 @@
-//! Makes the derived description say exactly what is taken and given, in forms from which programs can make clients.
+//! Adjusts the generated OpenAPI document so that it describes requests and responses exactly, in forms that client
+//! generators support.
 
 use client::wire::RECORD_BATCH_MEDIA_TYPE;
 use serde_json::{Map, Value, json};
@@ -8,14 +9,16 @@ use super::feed::{EVENTS, LINES};
 
 const BYTES: &str = "application/octet-stream";
 
-/// Brings the document into that form.
+/// Applies all adjustments to the document.
 pub(super) fn settle_document(document: &mut Value) {
     settle(document);
-    // A JSON Schema is an object or a boolean. Generators would make a type of its own of those two.
+    // A JSON Schema is an object or a boolean. Use `not`, because generators would create a separate type for the
+    // union.
     if let Some(schema) = document.pointer_mut("/components/schemas/SchemaSpec/properties/schema") {
         schema["not"] = json!({"type": ["null", "number", "string", "array"]});
     }
-    // A module or native code: one of the two. Generators would make two types of alternatives.
+    // Exactly one of `module` and `native` is required. Use `not`, because generators would create a type for each
+    // alternative.
     if let Some(schema) = document.pointer_mut("/components/schemas/CodeSource") {
         let module = json!({"required": ["module"], "properties": {"module": {"type": "string"}}});
         let native = json!({"required": ["native"], "properties": {"native": {"const": true}}});
@@ -33,7 +36,8 @@ fn settle(value: &mut Value) {
             }
             if let Some(Value::Object(content)) = fields.get_mut("requestBody").and_then(|body| body.get_mut("content"))
             {
-                // Most generators know no type for lines of JSON, and make nothing of an operation without one they know.
+                // Also offer the body as bytes, because most generators skip an operation whose only media type is
+                // NDJSON.
                 if let Some(lines) = content.get(LINES).cloned() {
                     content.insert(BYTES.to_owned(), lines);
                 }
@@ -49,7 +53,7 @@ fn settle(value: &mut Value) {
     }
 }
 
-/// Formats that all generators know hold the widths of our numbers, and their largest values go beside them.
+/// Replaces an unsigned integer format with a standard format that is wide enough, and adds the maximum value.
 fn number(schema: &mut Map<String, Value>) {
     let (format, most) = match schema.get("format").and_then(Value::as_str) {
         Some("u-int8") => ("int32", u64::from(u8::MAX)),
@@ -62,7 +66,7 @@ fn number(schema: &mut Map<String, Value>) {
     schema.entry("maximum").or_insert(json!(most));
 }
 
-/// A parameter is there or left out; it cannot be null.
+/// Removes `null` from a parameter's types, because a parameter can only be present or absent.
 fn never_null(parameter: &mut Value) {
     let Some(kind) = parameter.pointer_mut("/schema/type") else {
         return;
@@ -73,7 +77,8 @@ fn never_null(parameter: &mut Value) {
     }
 }
 
-/// A stream is no JSON value: clients get it as it comes, and the schema of its records stands beside it.
+/// Describes a streaming body as a string, so that clients do not parse it as one JSON value. The schema of its records
+/// moves to `contentSchema`.
 fn stream(media_type: &str, body: &mut Value) {
     let records = body["schema"].take();
     body["schema"] = match media_type {

@@ -1,4 +1,4 @@
-//! Errors as HTTP answers: problem details of RFC 9457.
+//! Conversion of errors to HTTP responses with problem details (RFC 9457).
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -7,7 +7,7 @@ use client::wire::{Code, PROBLEM_MEDIA_TYPE, Problem, Retry};
 use super::INDEX_HEADER;
 use crate::codes::Refusal;
 
-/// Seconds after which a client may ask again what was refused for now.
+/// The `Retry-After` value for errors that can be retried later, in seconds.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 impl IntoResponse for Refusal {
@@ -25,11 +25,11 @@ impl IntoResponse for Refusal {
 }
 
 fn json(problem: &Problem) -> Vec<u8> {
-    // Strings and numbers only: it cannot fail, and if it did the status would still say what matters.
+    // Serializing strings and numbers cannot fail. Even if it did, the status code would still identify the error.
     serde_json::to_vec(problem).unwrap_or_default()
 }
 
-/// A whole HTTP answer as bytes, for a connection whose other end has not spoken HTTP (yet).
+/// Returns a complete HTTP 400 response as raw bytes, for a connection that has not sent an HTTP request.
 pub(crate) fn bare(detail: &str) -> Vec<u8> {
     let body = json(&Problem::new(Code::Malformed, detail));
     let head = format!(

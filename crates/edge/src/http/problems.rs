@@ -1,4 +1,4 @@
-//! The problems that an operation may answer with, for the API's description: groups of codes by HTTP status.
+//! The errors that each operation can return, grouped by HTTP status for the OpenAPI description.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use client::wire::{Code, PROBLEM_MEDIA_TYPE, Problem};
 use utoipa::openapi::example::ExampleBuilder;
 use utoipa::openapi::{ContentBuilder, Ref, RefOr, Response, ResponseBuilder};
 
-/// Of every operation: its path or parameters may not be readable, the server may have a defect, or too many clients.
+/// Errors of every operation: an invalid path or parameter, a server bug, or overload.
 pub(super) const ANY: &[Code] = &[Code::Malformed, Code::Internal, Code::Overloaded];
 
-/// Of every request, before anything else is looked at.
+/// Errors of the checks that run before every handler.
 const GUARD: &[Code] = &[
     Code::ForeignSite,
     Code::UnknownHost,
@@ -17,7 +17,7 @@ const GUARD: &[Code] = &[
     Code::PermissionDenied,
 ];
 
-/// Of every write: it goes to the leader, and its answer may be lost.
+/// Errors of every write, which is routed to the leader and whose response can be lost.
 pub(super) const WRITE: &[Code] = &[
     Code::Malformed,
     Code::Internal,
@@ -31,7 +31,7 @@ pub(super) const WRITE: &[Code] = &[
     Code::Unavailable,
 ];
 
-/// Of every read of an application's state.
+/// Errors of every read of an application's state.
 pub(super) const READ: &[Code] = &[
     Code::Malformed,
     Code::Internal,
@@ -42,7 +42,7 @@ pub(super) const READ: &[Code] = &[
     Code::UnknownApplication,
 ];
 
-/// Of whatever runs an application's code: its failures, as they also stand in the log.
+/// Errors of every operation that runs application code. They match the failure codes in the log.
 pub(super) const CALL: &[Code] = &[
     Code::ApplicationTrapped,
     Code::FuelExhausted,
@@ -54,8 +54,8 @@ pub(super) const CALL: &[Code] = &[
     Code::CastFailed,
 ];
 
-/// `problems!(Name: SET, SET, ...)` makes a type that names those codes in `responses(...)` of an operation. Each is a
-/// [`Code`], so none can be documented that is not in the table.
+/// `problems!(Name: SET, SET, ...)` defines a type that lists those codes in an operation's `responses(...)`. The sets
+/// contain [`Code`] values, so only existing codes can be documented.
 macro_rules! problems {
     ($visible:vis $name:ident: $($set:expr),+ $(,)?) => {
         $visible struct $name;
@@ -70,7 +70,7 @@ macro_rules! problems {
 
 pub(super) use problems;
 
-/// The codes as responses: one for each status, with an example of each code.
+/// Builds one OpenAPI response per HTTP status, with an example for each code.
 pub(super) fn describe(sets: &[&[Code]]) -> BTreeMap<String, RefOr<Response>> {
     let mut by_status: BTreeMap<u16, Vec<Code>> = BTreeMap::new();
     for code in sets.iter().copied().chain([GUARD]).flatten() {

@@ -1,4 +1,4 @@
-//! The programs of a planned version's manifest, compiled before anything of the plan is written.
+//! Compilation of a planned version's manifest programs before the plan is written to the log.
 
 use client::wire::{Check, Code, Verdict};
 use environment::channel::oneshot;
@@ -9,7 +9,8 @@ use super::Api;
 use crate::codes::{self, Refusal};
 use crate::edge::CompiledPrograms;
 
-/// Refuses a plan that no node could ever make ready: planned all the same, it would stand in the way of every other.
+/// Rejects a plan with a program that does not compile. No node could prepare such a plan, and it would block all other
+/// plans.
 pub(super) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), Refusal> {
     let compiled = compile(api, manifest, contract).await?;
     match compiled.iter().find_map(|(what, compiled)| why_not(what, compiled)) {
@@ -18,7 +19,7 @@ pub(super) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Co
     }
 }
 
-/// Refuses a program that stands in no manifest and cannot be compiled.
+/// Rejects a standalone program, such as a migration's, if it does not compile.
 pub(super) async fn require_program(api: &Api, program: &str) -> Result<(), Refusal> {
     let contract = Contract {
         upcasts: vec![Upcast {
@@ -39,12 +40,12 @@ pub(super) async fn require_program(api: &Api, program: &str) -> Result<(), Refu
     }
 }
 
-/// The same for people who only ask.
+/// Compiles a plan's programs, and returns the results as dry-run checks.
 pub(super) async fn checks(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<Vec<Check>, Refusal> {
     compile(api, manifest, contract).await.map(show)
 }
 
-/// What was found, as checks of a dry run.
+/// Converts compilation results to dry-run checks.
 pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
     let checks = compiled.into_iter().map(|(what, compiled)| {
         let (verdict, what) = match (&compiled, why_not(&what, &compiled)) {
@@ -64,7 +65,8 @@ pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
     checks.collect()
 }
 
-/// None also where it is this node that could not try it: others may.
+/// Returns the compilation error, if any. A failure that is specific to this node gives `None`, because other nodes may
+/// succeed.
 fn why_not(what: &str, compiled: &Result<(), Miscast>) -> Option<String> {
     match compiled {
         Err(Miscast::Failed(why)) => Some(format!("{what} cannot be compiled: {why}")),
@@ -72,7 +74,7 @@ fn why_not(what: &str, compiled: &Result<(), Miscast>) -> Option<String> {
     }
 }
 
-/// Of a contract that is refused for what it says, none is looked at.
+/// Compiles the contract's programs. An invalid contract is skipped, because it is rejected anyway.
 async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<CompiledPrograms, Refusal> {
     let has_programs = |contract: &&Contract| contract.programs().next().is_some() && contract.check(manifest).is_ok();
     match contract.filter(has_programs) {
@@ -81,7 +83,7 @@ async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) ->
     }
 }
 
-/// Compiles them on a thread of its own, as many at once as modules are taken in.
+/// Compiles the programs on a worker thread. Compilations share the concurrency limit of module uploads.
 async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, Refusal> {
     let Some(check) = api.program_check.clone() else {
         return Ok(Vec::new());
@@ -93,7 +95,7 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
     let (answer, answered) = oneshot::channel();
     let catalog = api.cluster.catalog();
     api.environment.spawn_worker("edge-program-check", async move {
-        // Nobody waits any more when the client has gone.
+        // A send error means that the client has disconnected.
         let _ = answer.send(check(&catalog, &contract));
     });
     answered.await.map_err(|_| {

@@ -19,9 +19,9 @@ use crate::successor;
 
 problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::UnsupportedMediaType]);
 
-/// Ask a query
+/// Run a query
 ///
-/// The application's own question: it changes nothing, and is answered at the node that is asked.
+/// Runs one of the application's read-only queries on the node that receives the request.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/queries/{query}", tag = "reads", operation_id = "ask_query",
     params(
@@ -49,7 +49,7 @@ pub(super) async fn ask(
         let query = (application.clone(), query.clone());
         let answer = answer(&api, query, &parameters, &request).await?;
         if api.router.successor(&request).is_some() {
-            // It was asked after the other cluster had taken over, and before this node knew.
+            // The query started after another cluster took over, but before this node learned of the takeover.
             return successor::pass(&api.environment, (&api.cluster, false), request.again()?).await;
         }
         if takes_any || api.cluster.catalog().cluster.service.is_latest(fences) {
@@ -58,21 +58,21 @@ pub(super) async fn ask(
     }
 }
 
-/// Reads a query's payload.
+/// Buffers a query's payload.
 pub(super) async fn take(api: &Api, request: Request) -> Result<Forward, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
     api.take(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
         .await
 }
 
-/// What the application of this cluster says to it.
+/// Runs a query against this cluster's application.
 pub(super) async fn answer(
     api: &Api,
     (application, query): (String, String),
     parameters: &ConsistencyParameter,
     request: &Forward,
 ) -> Result<QueryReply, Refusal> {
-    // Many queries ask for nothing in particular and come without a payload.
+    // Allow an empty payload, because many queries have no parameters.
     if !request.body.is_empty()
         && let Err(error) = serde_json::from_slice::<&RawValue>(&request.body)
     {

@@ -1,20 +1,22 @@
-//! The record of a change quotes rows and replies: what its rehearsal and the trial of its rows have found, and why it was taken back. Everybody with any right
-//! sees changes, and not everybody may see those.
+//! Redaction of application data in change records. A record can quote rows and replies, in the findings of a rehearsal
+//! or data verification and in the cause of a revert. Any principal with any right can see changes, but not all of them
+//! may see that data.
 
 use client::wire::ChangeRecord;
 use machine::{Awaited, Blocker, Caller, Catalog, Change, ChangeEvent, Happened, Right, Subject, Wish};
 
-/// Whoever may change the application, or read all of its tables.
+/// Returns whether the caller may see quoted data. That requires the right to change the application or to read all of
+/// its tables.
 pub(super) fn are_shown(catalog: &Catalog, change: &Change, to: Option<&Caller>) -> bool {
     let Subject::Application(upgrade) = &change.subject else {
         return true;
     };
-    // Only a grant for every table covers a star.
+    // Only a grant for all tables matches the name `*`.
     catalog.allows(to, &Wish::within(Right::Read, &upgrade.application, "*"))
         || catalog.allows(to, &Wish::with(Right::Change, &upgrade.application))
 }
 
-/// An event of its history without them.
+/// Returns a history event with its quoted data removed.
 pub(super) fn event_without(event: &ChangeEvent) -> ChangeEvent {
     let mut event = event.clone();
     if let Happened::CameOutOtherwise { sample } = &mut event.what {
@@ -27,7 +29,7 @@ pub(super) fn event_without(event: &ChangeEvent) -> ChangeEvent {
     event
 }
 
-/// What it waits for, with them or without.
+/// Returns the blockers, and removes their quoted data unless `are_shown` is true.
 pub(super) fn blockers(mut blockers: Vec<Blocker>, are_shown: bool) -> Vec<Blocker> {
     for blocker in blockers.iter_mut().filter(|_| !are_shown) {
         if let Awaited::ApprovalOfRows { tally, .. } = &mut blocker.what {
@@ -37,7 +39,7 @@ pub(super) fn blockers(mut blockers: Vec<Blocker>, are_shown: bool) -> Vec<Block
     blockers
 }
 
-/// Takes them out of the rest.
+/// Removes the quoted data from the record's other fields.
 pub(super) fn withhold(record: &mut ChangeRecord) {
     record
         .rehearsal

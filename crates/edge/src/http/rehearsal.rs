@@ -1,4 +1,4 @@
-//! A rehearsal as the API takes it and shows it.
+//! Conversion of rehearsals to and from their API form.
 
 use client::wire::{Code, DifferenceRecord, RehearsalRecord, RehearsalRequest};
 use machine::{Catalog, ChangeId, Expected, RehearsalPlan};
@@ -17,7 +17,7 @@ pub(super) fn read(asked: RehearsalRequest) -> Result<RehearsalPlan, Refusal> {
     })
 }
 
-/// That of a change, if one was asked for.
+/// Returns the progress of a change's rehearsal, if the plan requested one.
 pub(super) fn record(catalog: &Catalog, id: ChangeId) -> Option<RehearsalRecord> {
     let (asked, plan) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id))?;
     let rehearsal = catalog.rehearsals.get(&id).cloned().unwrap_or_default();

@@ -18,7 +18,8 @@ problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
 
 /// Remove an application
 ///
-/// It takes no commands and answers no queries from that entry on. Its rows and events stay: installed again, it has them.
+/// From the removal's log entry on, the application accepts no commands or queries. Its rows and events are retained,
+/// and are available again if it is reinstalled.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/remove", tag = "applications", operation_id = "remove_application",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
@@ -46,8 +47,8 @@ pub(super) async fn remove(
 
 /// Purge a removed application
 ///
-/// Deletes a bounded number of its rows for good, so that nobody waits for it: ask again until it is gone, with its events and
-/// its consumers.
+/// Permanently deletes a bounded number of the application's rows, so that other requests are not delayed. Repeat the
+/// request until `gone` is true. The application's events and consumers are then deleted as well.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/purge", tag = "applications", operation_id = "purge_application",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
@@ -73,10 +74,10 @@ pub(super) async fn purge(
     .await
 }
 
-/// Purge a table that no version in force names
+/// Purge a dropped table
 ///
-/// A table that a version drops keeps its rows, and a later version that names it has them again. This deletes a bounded number
-/// of them for good: ask again until it is gone.
+/// A table that the active version does not declare retains its rows, and a later version that declares it gets them
+/// back. This request permanently deletes a bounded number of those rows. Repeat it until `gone` is true.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/tables/{table}/purge", tag = "applications", operation_id = "purge_table",
     params(

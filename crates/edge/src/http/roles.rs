@@ -1,4 +1,4 @@
-//! `/v1/roles`: what each role lets its holders do, and who they are.
+//! `/v1/roles`: roles, their grants and their holders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 
-/// All roles
+/// List roles
 #[utoipa::path(
     get, path = "/v1/roles", tag = "access", operation_id = "list_roles",
     responses((status = 200, description = "With what they grant, and to whom.", body = RoleList), ListProblems),
@@ -46,10 +46,10 @@ fn show(access: &Access, name: &str) -> RoleRecord {
     }
 }
 
-/// Make or change a role
+/// Create or update a role
 ///
-/// A grant names a right, the application or stream, and the command, query, table or consumer; a star at the end of a name stands for all
-/// that begin so.
+/// A grant consists of a right, an application or stream, and a command, query, table or consumer. A name that ends
+/// with `*` matches all names with that prefix.
 #[utoipa::path(
     put, path = "/v1/roles/{role}", tag = "access", operation_id = "set_role",
     params(("role" = String, Path, description = "Its name.", example = "clerk")),
@@ -79,7 +79,7 @@ pub(super) async fn set(
 
 /// Remove a role
 ///
-/// Whoever has it loses what it grants.
+/// All holders of the role lose its grants.
 #[utoipa::path(
     delete, path = "/v1/roles/{role}", tag = "access", operation_id = "remove_role",
     params(("role" = String, Path, description = "Its name.", example = "clerk")),
@@ -94,7 +94,7 @@ pub(super) async fn remove(
     change(&api, request, ChangeAccess::RemoveRole { role }).await
 }
 
-/// Give somebody a role
+/// Assign a role to a principal or group
 #[utoipa::path(
     put, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "give_role",
     params(
@@ -113,7 +113,7 @@ pub(super) async fn give(
     change(&api, request, ChangeAccess::Give { to, role }).await
 }
 
-/// Take a role from somebody
+/// Revoke a role from a principal or group
 #[utoipa::path(
     delete, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "take_role",
     params(

@@ -1,5 +1,5 @@
-//! Every route there is, in one table. A line of it makes the route, says what it takes of whoever asks, and gives it its place in the API's
-//! description: the handler carries `#[utoipa::path]`, and does not compile here without.
+//! The table of all HTTP routes. Each line registers a route, declares the permission that it requires, and adds it to
+//! the OpenAPI document. A handler without `#[utoipa::path]` does not compile here.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::codes::Refusal;
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $takes:expr;)*) => {
-        /// What the handlers say of themselves.
+        /// The OpenAPI paths, collected from the handlers' attributes.
         #[derive(OpenApi)]
         #[openapi(paths($($module::$handler),*), components(schemas(Problem, Consistency)))]
         pub(super) struct Described;
@@ -35,7 +35,7 @@ macro_rules! routes {
             axum::Router::new()$(.route($path, $method($module::$handler)))*
         }
 
-        /// Method, path, and what it takes.
+        /// The method, path and required permission of each route.
         pub(super) const TABLE: &[(&str, &str, Takes)] = &[$((stringify!($method), $path, $takes)),*];
     };
 }
@@ -160,8 +160,8 @@ routes! {
     get "/v1/watch" => watch::watch, To(See);
 }
 
-/// Whether supervisors and operators ask that path to see how the cluster is and to steer its changes, and get their answer
-/// at once.
+/// Returns whether `path` is a short-running route that supervisors and operators use to monitor the cluster and
+/// control its changes.
 pub(crate) fn is_operators(path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     match parts.as_slice() {
@@ -176,7 +176,7 @@ pub(crate) fn is_operators(path: &str) -> bool {
     }
 }
 
-/// The routes, and answers for whatever is none.
+/// Builds the router, with its middleware and the fallbacks for unknown paths and methods.
 pub(crate) fn routes(api: Arc<Api>) -> axum::Router {
     stateless()
         .route_layer(from_fn(super::headers::check))
@@ -221,7 +221,7 @@ mod tests {
 
     use super::*;
 
-    /// Method and path of each operation in the document.
+    /// Returns the method and path of each operation in the OpenAPI document.
     fn described() -> BTreeSet<(String, String)> {
         let document = serde_json::to_value(openapi::document()).unwrap();
         let paths = document["paths"].as_object().unwrap();
@@ -267,7 +267,8 @@ mod tests {
         }
     }
 
-    /// Axum's own list of what it routes, as its `Debug` shows it: a route that was added beside the table is in it.
+    /// Compares the table with the paths in the router's `Debug` output, which would include a route that was added
+    /// outside the table.
     #[test]
     fn nothing_is_routed_beside_the_table() {
         let shown = format!("{:?}", stateless());

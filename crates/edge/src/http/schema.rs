@@ -1,8 +1,8 @@
-//! What of a JSON Schema says which documents are valid, apart from what is only for people.
+//! Extracts the validation constraints of a JSON Schema, ignoring its annotations.
 
 use serde_json::Value;
 
-/// Keywords that constrain nothing.
+/// Keywords that do not affect validation.
 const ANNOTATIONS: [&str; 9] = [
     "$comment",
     "$id",
@@ -14,7 +14,7 @@ const ANNOTATIONS: [&str; 9] = [
     "title",
     "writeOnly",
 ];
-/// Keywords whose value has schemas under names that are the author's.
+/// Keywords whose value maps user-defined names to schemas.
 const NAMED: [&str; 7] = [
     "$defs",
     "definitions",
@@ -24,12 +24,12 @@ const NAMED: [&str; 7] = [
     "patternProperties",
     "properties",
 ];
-/// Keywords whose value is a list in which the order means nothing.
+/// Keywords whose value is an unordered list.
 const SETS: [&str; 3] = ["enum", "required", "type"];
-/// Keywords whose value is a document, or a list of them, and no schema.
+/// Keywords whose value is a document or a list of documents, not a schema.
 const DOCUMENTS: [&str; 2] = ["const", "enum"];
 
-/// The schema without annotations, as a text that does not depend on the order of its fields.
+/// Returns the schema without annotations, as a canonical string that does not depend on field order.
 pub(super) fn constraints(schema: &Value) -> String {
     text(&constrained(schema))
 }
@@ -71,7 +71,7 @@ fn constrained(schema: &Value) -> Value {
     }
 }
 
-/// As JSON, the fields of each object in the order of their names.
+/// Writes `value` in a JSON-like form, with the fields of each object sorted by name.
 fn write(value: &Value, out: &mut String) {
     match value {
         Value::Object(fields) => {
@@ -134,7 +134,8 @@ mod tests {
         assert_ne!(constraints(&one), constraints(&json!({"dependentRequired": {}})));
     }
 
-    /// Its digest lies in logs: another text for the same schema would pass for another schema.
+    /// The digest of this string is stored in logs. If the string changed, an unchanged schema would be treated as a
+    /// different one.
     #[test]
     fn the_text_is_pinned() {
         let schema = json!({"type": ["object"], "title": "x", "properties": {"b": {"const": 1.5}, "a": {"not": true}}});

@@ -1,4 +1,4 @@
-//! Documents of files and of etcd as rows of a collection, which know how often they were written.
+//! Converts documents imported from files or etcd into collection rows, which carry a version counter.
 
 use client::wire::Code;
 use machine::{Consistency, Read, ReadValue, TimeMs};
@@ -9,7 +9,7 @@ use super::documents::Stored;
 use super::{Api, collections};
 use crate::codes::Refusal;
 
-/// A row that was never written before, or in another way.
+/// The row for a document that is new or differs from the stored one.
 #[derive(Serialize)]
 struct New<'d> {
     version: u64,
@@ -18,8 +18,8 @@ struct New<'d> {
     document: &'d RawValue,
 }
 
-/// The row that a document becomes. One that is a row already, as `seachange migrate export` writes them, stays as it is, and so does one that is
-/// there.
+/// Converts a document into a collection row. Input that is already a row, as written by `seachange migrate export`, is
+/// returned unchanged. If the same document is already stored, its existing row is returned.
 pub(super) async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Result<String, Refusal> {
     if serde_json::from_str::<Stored>(&document).is_ok() {
         return Ok(document);

@@ -1,4 +1,5 @@
-//! Around every request: the cluster answers it that serves the clients, with all that they have written.
+//! Middleware that routes each request to the cluster that currently serves clients, so that the response reflects all
+//! their writes.
 
 use std::sync::Arc;
 
@@ -19,14 +20,15 @@ pub(super) fn is_local(headers: &HeaderMap) -> bool {
     headers.contains_key(HERE_HEADER) || headers.contains_key(FORWARDED_HEADER)
 }
 
-/// Where another cluster has taken over, that one answers. Where this one is just taking over, reads wait until it has what was written there.
+/// Forwards the request to the successor cluster, if there is one. While this cluster is taking over, reads wait until
+/// it has all the writes of the source cluster.
 pub(super) async fn by_whom_it_may(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let is_own = !api.is_gateway && is_local(request.headers());
     if is_own || !successor::answers(request.uri().path(), api.is_gateway) {
         return next.run(request).await;
     }
     if *request.method() != Method::GET {
-        // What is written here waits in the log until it is decided who serves.
+        // A write that is handled locally waits in the log until it is decided which cluster serves.
         return match has_successor(&api) {
             true => pass(&api, request).await,
             false => next.run(request).await,
@@ -46,7 +48,7 @@ pub(super) async fn by_whom_it_may(State(api): State<Arc<Api>>, mut request: Req
             if !has_successor(&api) {
                 return response;
             }
-            // This node was far behind, and had not even heard of the other cluster.
+            // This node lagged so much that it did not know about the successor when the read began.
             let why = "another cluster has taken over, and what this one has may be from before that: read again";
             return Refusal::new(Code::Unavailable, why).into_response();
         }
@@ -55,7 +57,7 @@ pub(super) async fn by_whom_it_may(State(api): State<Arc<Api>>, mut request: Req
         if !has_successor(&api) && (takes_any || api.cluster.catalog().cluster.service.is_latest(fences)) {
             return response;
         }
-        // It was asked after the other cluster had taken over, or this one, and before this node knew: it does now.
+        // A takeover in either direction happened before this node learned of it. Retry now that the node knows.
         request = again;
     }
 }
@@ -69,17 +71,18 @@ async fn pass(api: &Api, request: Request) -> Response {
     passed.unwrap_or_else(IntoResponse::into_response)
 }
 
-/// The same read once more.
+/// Clones a read request so that it can be retried.
 fn copy(request: &Request) -> Request {
     let mut copy = Request::new(axum::body::Body::empty());
     copy.uri_mut().clone_from(request.uri());
     copy.headers_mut().clone_from(request.headers());
-    // What the router has found in the path lies there.
+    // The extensions hold the path parameters that the router extracted.
     copy.extensions_mut().clone_from(request.extensions());
     copy
 }
 
-/// Whether what is read there is written by clients. Applications and changes are shown as this cluster has them while nobody serves.
+/// Returns whether the path reads data that clients write. Applications and changes are shown from this cluster's state
+/// even while neither cluster serves.
 fn reads_data(target: &str) -> bool {
     let mut parts = target.split('/').skip(2);
     !matches!(
@@ -88,15 +91,15 @@ fn reads_data(target: &str) -> bool {
     )
 }
 
-/// Whether whoever asks takes what the node has.
+/// Returns whether the client accepts a stale read.
 fn asks_for_stale(query: Option<&str>) -> bool {
     query.is_some_and(|query| query.split('&').any(|part| part == "consistency=stale"))
 }
 
-/// Waits while another cluster may have what was written last.
+/// Waits while another cluster may have more recent writes.
 ///
 /// # Errors
-/// That is not decided in time.
+/// Returns `Unavailable` if it is not decided in time which cluster serves.
 pub(super) async fn up_to_date(api: &Api) -> Result<(), Refusal> {
     let is_behind = || api.cluster.catalog().cluster.service.is_behind();
     if !is_behind() {

@@ -17,15 +17,15 @@ problems!(Problems: WRITE);
 
 /// Open a session
 ///
-/// A session makes commands repeatable: one that is sent again with the same session and sequence is not applied again
-/// and gets its first answer. It is forgotten after half an hour without use.
+/// A session makes commands safe to retry: a command that is sent again with the same session and sequence number is
+/// not applied again, and returns its original reply. A session expires after 30 minutes without use.
 #[utoipa::path(
     post, path = "/v1/sessions", tag = "commands", operation_id = "open_session",
     responses((status = 200, description = "The session's id.", body = SessionOpened), Problems),
 )]
 pub(super) async fn open(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
-    // A session that was opened and never heard of is forgotten by itself: to open another harms nobody.
+    // An unused session expires automatically, so a retry that opens a second one is harmless.
     match api.propose(request, Body::OpenSession, true).await? {
         Routed::Here(Decision::SessionOpened { session, index }) => {
             Ok(decided(index, SessionOpened { session: session.0 }))

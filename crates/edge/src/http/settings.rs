@@ -19,9 +19,9 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 
-/// Settings of the cluster
+/// List cluster settings
 ///
-/// What is not set here, each node takes from its own flags.
+/// For a setting that is not set, each node uses its own command-line flag.
 #[utoipa::path(
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
     responses((status = 200, description = "All there are.", body = SettingList), ListProblems),
@@ -40,9 +40,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList
     }))
 }
 
-/// Set something for the cluster
+/// Change a cluster setting
 ///
-/// It counts on every node from that entry on, whatever its flags say.
+/// The value applies on every node from the returned log index on, and overrides the node's flag.
 #[utoipa::path(
     put, path = "/v1/settings/{name}", tag = "cluster", operation_id = "change_setting",
     params(("name" = String, Path, description = "As in the list.", example = "stream-retain-hours")),
@@ -61,9 +61,9 @@ pub(super) async fn set(
     change(&api, request, setting, Some(asked.value)).await
 }
 
-/// Leave a setting to the nodes
+/// Unset a cluster setting
 ///
-/// Each goes by its own flag again.
+/// Each node uses its own command-line flag again.
 #[utoipa::path(
     delete, path = "/v1/settings/{name}", tag = "cluster", operation_id = "unset_setting",
     params(("name" = String, Path, description = "As in the list.", example = "stream-retain-hours")),

@@ -1,4 +1,5 @@
-//! Around every request: who asks, and whether that one may. What becomes an entry of the log is checked there once more.
+//! Middleware that authenticates and authorizes every request. A request that becomes a log entry is authorized again
+//! when it is applied.
 
 use std::sync::Arc;
 
@@ -18,22 +19,23 @@ use crate::entrance::{self, Guest, Shown};
 use crate::forward::FORWARDED_HEADER;
 use crate::successor::PASSED_HEADER;
 
-/// Who asks: set here, and read by whatever this node makes of the request. From outside it counts from members alone.
+/// The header that names the principal. This middleware sets it for the handlers on this node. An incoming value is
+/// trusted only from cluster members.
 pub(crate) const ASKER_HEADER: HeaderName = HeaderName::from_static("seachange-asker");
 
-/// Finds out who asks, and refuses what that one may not do.
+/// Authenticates the caller, and rejects the request if the caller lacks permission.
 pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let asked = Asked::of(&request);
     let guest = match enter(&api, &asked, &mut request).await {
         Ok(Some(guest)) => guest,
         Ok(None) => return next.run(request).await,
-        // A connection too many is to end, and not to wait for the next request.
+        // Close a connection that exceeds the limit, instead of keeping it alive for another request.
         Err(refusal) if refusal.code() == Code::Overloaded => return last(refusal.into_response()),
         Err(refusal) => return refusal.into_response(),
     };
     let bytes = request.headers().get(header::CONTENT_LENGTH);
     let bytes = bytes.and_then(|bytes| bytes.to_str().ok()?.parse().ok()).unwrap_or(0);
-    // Held until there is an answer.
+    // The quota permit is held until the response is ready.
     let catalog = api.cluster.catalog();
     match api.doorkeeper.shares.ask(&guest, (1, bytes), &catalog).await {
         Ok(_share) => {
@@ -53,7 +55,8 @@ pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
     }
 }
 
-/// Who asks for something that takes a share of this node; none where that was taken at another one, or nothing is.
+/// Authenticates and authorizes the request, and returns the caller whose quota it counts against. Returns `None` if
+/// another node has already charged the quota, or if no quota applies.
 async fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest>, Refusal> {
     let shown = request.extensions().get::<Shown>().cloned();
     let said = request.headers_mut().remove(ASKER_HEADER);
@@ -75,13 +78,13 @@ async fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option
             expires: None,
             proof: shown.proof.clone(),
         },
-        // Health checks too would fail once plaintext is not taken.
+        // Once plaintext is rejected, health checks are rejected too.
         None if asked.takes == Takes::Nothing => {
             return doorkeeper
                 .require_secured(shown.is_secure, shown.peer.ip())
                 .map(|()| None);
         }
-        // A gateway leaves it to those behind it what a token says, and who may do what.
+        // A gateway leaves token validation and authorization to the upstream cluster.
         None if api.is_gateway => doorkeeper.at_gateway(&shown, said, authorization(request.headers()))?,
         None => {
             let shows = authorization(request.headers());
@@ -110,7 +113,7 @@ fn authorization(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::AUTHORIZATION)?.to_str().ok()
 }
 
-/// Who asks for a request that has come in.
+/// Returns the principal of a request that has passed this middleware.
 pub(crate) fn asker_of(headers: &HeaderMap) -> Asker {
     let said = headers.get(ASKER_HEADER).and_then(|said| said.to_str().ok());
     let asker = said.and_then(entrance::read_asker);

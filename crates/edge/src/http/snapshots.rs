@@ -1,4 +1,5 @@
-//! `POST /v1/snapshots`, `GET /v1/snapshots/{index}/files/{file}`, `POST /v1/verify`: what this node has on its own disk.
+//! `POST /v1/snapshots`, `GET /v1/snapshots/{index}/files/{file}`, `POST /v1/verify`: operations on this node's own
+//! disk.
 
 use std::sync::Arc;
 
@@ -23,10 +24,11 @@ problems!(MakeProblems: ANY, &[Code::ReadUnconfirmed, Code::DiskDamaged, Code::U
 problems!(PieceProblems: ANY, &[Code::UnknownSnapshot, Code::Unavailable]);
 problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
 
-/// Make a snapshot
+/// Create a snapshot
 ///
-/// Everything as of one index, as files at the node that is asked, which goes on serving while it is made. It shows
-/// every command acknowledged before; one that is new enough is given again. It may take long.
+/// Writes the complete state at one index to files on the node that receives the request. The node continues to serve
+/// meanwhile. The snapshot includes every command that was acknowledged before the request; an existing snapshot is
+/// reused if it is recent enough. This can take a long time.
 #[utoipa::path(
     post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
     responses((status = 200, description = "Its files.", body = SnapshotRecord), MakeProblems),
@@ -45,9 +47,9 @@ pub(super) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRec
     }))
 }
 
-/// Read a file of a snapshot
+/// Read a snapshot file
 ///
-/// From a byte on, about a mebibyte at a time; an empty answer is its end.
+/// Returns about 1 MiB, starting at the given byte offset. An empty response marks the end of the file.
 #[utoipa::path(
     get, path = "/v1/snapshots/{index}/files/{file}", tag = "cluster", operation_id = "read_snapshot",
     params(
@@ -70,10 +72,10 @@ pub(super) async fn piece(
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
-/// Check a node's disk
+/// Verify a node's disk
 ///
-/// Reads everything that the node which is asked has on its disk, and checks it; then has all members say what they hold. Damage
-/// ends the node. It may take long.
+/// Reads and checks all data on the disk of the node that receives the request, and then has all members report their
+/// digests. The node shuts down if it finds corruption. This can take a long time.
 #[utoipa::path(
     post, path = "/v1/verify", tag = "cluster", operation_id = "verify",
     responses((status = 200, description = "All is in order.", body = VerifyRecord), VerifyProblems),

@@ -17,19 +17,19 @@ use super::Api;
 use super::problems::{ANY, problems};
 use crate::limits::{READY_LAG_MAX, READY_TIME_MAX};
 
-/// Failed timers that are counted per application.
+/// The maximum number of failed timers that are counted per application.
 const FAILED_TIMERS_COUNT_MAX: usize = 1_000;
-/// Timeout for counting them. A node must report its status even if it cannot read its state.
+/// The timeout for counting failed timers. A node must report its status even if it cannot read its state.
 const FAILED_TIMERS_TIME_MAX: Duration = Duration::from_secs(3);
 
 problems!(ShowProblems: ANY);
 problems!(AliveProblems: ANY);
-// Its 503 is one of its answers.
+// The 503 of `/readyz` is documented as a normal response, not as a problem.
 problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
 
-/// A node's view of itself and its cluster
+/// Get the status of the node and its cluster
 ///
-/// Role, leader, term, how far its log and its state have come, the digest of its state, the members, and the timer backlog.
+/// Returns the role, leader, term, log and apply progress, state digest, members, and timer backlog.
 #[utoipa::path(
     get, path = "/v1/status", tag = "cluster", operation_id = "show_status",
     params(("failed_timers" = Option<bool>, Query, description = "Also count the failed timers of each application, up to 1,000.")),
@@ -77,7 +77,7 @@ async fn failed_timers(api: &Api) -> Result<Vec<wire::FailedTimers>, ReadError> 
     Ok(all)
 }
 
-/// The status in the API's words.
+/// Converts the node's status to the API's wire type.
 pub(super) fn of_node(api: &Api) -> wire::Status {
     let status = api.cluster.status();
     let catalog = api.cluster.catalog();
@@ -149,7 +149,7 @@ pub(super) fn show_linked((application, version): &(String, Version)) -> wire::L
     }
 }
 
-/// Why the node cannot serve, if so; `confirmed` as [`confirmed`] gave it.
+/// Returns the reason why the node is not ready, if any. `confirmed` is the result of [`confirmed`].
 pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
     let status = api.cluster.status();
     if api.leaving.is_said() || api.stopping.is_said() {
@@ -174,7 +174,7 @@ pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Op
             _ => return Some(no_leader),
         },
     };
-    // One that was rebuilt hears only little by little how much it lacks.
+    // A rebuilt node learns the commit index only gradually, so the confirmed index is considered too.
     let lag = status.committed.max(confirmed).0.saturating_sub(status.applied.0);
     if lag > READY_LAG_MAX {
         return Some(format!(
@@ -184,9 +184,8 @@ pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Op
     api.cluster.readiness().await.err()
 }
 
-/// What the leader has committed, where a majority follows it and this node reaches it. A node that is cut off from the
-/// others takes the last leader that it has heard of for the leader, for as long as it is: only an answer says that it is
-/// not.
+/// Returns the leader's commit index, if the leader has a quorum and this node can reach it. A partitioned node keeps
+/// reporting the last leader that it knew of, so only a response from the leader proves connectivity.
 pub(super) async fn confirmed(api: &Api) -> Result<Index, String> {
     match timeout(&api.environment, READY_TIME_MAX, api.cluster.read_index()).await {
         Ok(Ok(index)) => Ok(index),
@@ -201,7 +200,7 @@ pub(super) async fn confirmed(api: &Api) -> Result<Index, String> {
     }
 }
 
-/// The health of a moment ago is nobody's business.
+/// Headers that prevent a health response from being cached.
 type HealthHeaders = [(HeaderName, &'static str); 1];
 const NOT_KEPT: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
 const HEALTHY: Health = Health {
@@ -219,10 +218,10 @@ fn show_role(role: machine::Role) -> wire::Role {
     }
 }
 
-/// Whether the process lives
+/// Check liveness
 ///
-/// For whoever restarts what is dead (a Kubernetes `livenessProbe`). It is true also of a node that waits for a leader,
-/// catches up or is parked: to restart it would not help.
+/// For supervisors that restart dead processes, such as a Kubernetes `livenessProbe`. It also succeeds on a node that
+/// is waiting for a leader, catching up or parked, because a restart would not help.
 #[utoipa::path(
     get, path = "/healthz", tag = "health", operation_id = "alive",
     responses((status = 200, description = "It answers.", body = Health), AliveProblems),
@@ -231,11 +230,11 @@ pub(super) async fn alive() -> (HealthHeaders, Json<Health>) {
     (NOT_KEPT, Json(HEALTHY))
 }
 
-/// Whether the node can serve
+/// Check readiness
 ///
-/// For whoever spreads requests (a load balancer, a Kubernetes `readinessProbe`): 503 with the reason when the node is
-/// starting, stopping, drained, parked, behind or diverged, does not vote yet, cannot run an active application version,
-/// does not reach a leader and a majority, or when neither its cluster nor a successor serves.
+/// For load balancers and the Kubernetes `readinessProbe`. Returns 503 with a reason if the node is starting, stopping,
+/// drained, parked, lagging or diverged, does not vote yet, cannot run an active application version, or cannot reach a
+/// leader and a quorum, or if neither its cluster nor a successor serves.
 #[utoipa::path(
     get, path = "/readyz", tag = "health", operation_id = "ready",
     responses(

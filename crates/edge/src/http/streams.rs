@@ -28,9 +28,9 @@ impl Parameters for EventsParameters {
 
 problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 
-/// All streams
+/// List streams
 ///
-/// Those that any kept version of an application emits, each with where it begins and ends.
+/// Returns the streams that any retained application version emits, with their start and end offsets.
 #[utoipa::path(
     get, path = "/v1/streams", tag = "streams", operation_id = "list_streams",
     params(ConsistencyParameter),
@@ -59,16 +59,16 @@ problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
 
 /// Read or follow a stream
 ///
-/// Events from an offset on, in order and without gaps: as lines of JSON, or as server-sent events with
-/// `Accept: text/event-stream`, where each event's id is its offset. With `Last-Event-ID`, which browsers send by
-/// themselves, it goes on behind that event, and `from` only says where `limit` began to count; a browser that connects again
-/// after the end gets a 204, which ends it. With
-/// `Accept: application/vnd.seachange.record-batches` events come as they lie on the node's disk, for programs that read
-/// many: as Kafka's record batches (format v2, uncompressed), one behind the other. A batch without records among them
-/// says that the node is there.
+/// Returns events from an offset on, in order and without gaps, as newline-delimited JSON. With `Accept:
+/// text/event-stream`, returns server-sent events whose ids are their offsets. With `Last-Event-ID`, which browsers
+/// send automatically, the response resumes after that event, and `from` only gives the offset from which `limit` is
+/// counted. A browser that reconnects after the end receives a 204, which stops it from reconnecting. With `Accept:
+/// application/vnd.seachange.record-batches`, returns events as they are stored on the node's disk, for high-volume
+/// readers: a sequence of Kafka record batches (format v2, uncompressed). A batch without records is a heartbeat.
 ///
-/// Events that were emitted in a later version than `event_version`, or than the one that the consumer is pinned to, are
-/// brought down into it by the programs of the application's manifest. Batches come as they lie, so that goes only with JSON.
+/// Events that were emitted in a version later than `event_version`, or than the version that the consumer is pinned
+/// to, are downcast by the programs in the application's manifest. Downcasting requires JSON, because record batches
+/// are sent as stored.
 #[utoipa::path(
     get, path = "/v1/streams/{stream}", tag = "streams", operation_id = "read_stream",
     params(
@@ -91,7 +91,8 @@ pub(super) async fn read(
     UrlQuery(parameters): UrlQuery<EventsParameters>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    // The first page is read before the answer begins: an unknown stream is a problem and not an empty body.
+    // Read the first page before starting the response, so that an unknown stream produces an error instead of an empty
+    // body.
     let version = version(&api, &stream, &parameters).await?;
     let mut media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS, RECORD_BATCH_MEDIA_TYPE]);
     if media_type == RECORD_BATCH_MEDIA_TYPE && version.is_some() {
@@ -102,7 +103,7 @@ pub(super) async fn read(
         }
     }
     let batches = media_type == RECORD_BATCH_MEDIA_TYPE;
-    // Batches are read as they lie: of the events themselves only where the stream begins and ends is looked at.
+    // Record batches are sent as stored, so this page is needed only for the stream's start and end offsets.
     let bytes_max = if batches { 1 } else { EVENT_PAGE_BYTES };
     let (from, page) = first_page(&api, &stream, &parameters, (&headers, version), bytes_max).await?;
     let extent = [
@@ -114,7 +115,7 @@ pub(super) async fn read(
     let is_again = form.is_again(&headers);
     let mut left = parameters.limit.unwrap_or(u64::MAX);
     if is_again && parameters.limit.is_some() {
-        // A browser asks for the same limit each time it connects.
+        // A browser sends the same limit on every reconnect.
         let begun = begun(&api, &stream, &parameters).unwrap_or(page.start);
         left = left.saturating_sub(from.0.saturating_sub(begun.0));
     }
@@ -122,7 +123,8 @@ pub(super) async fn read(
         stream,
         next: from,
         left,
-        // Without `follow` the answer ends where the stream ended when it was asked for, however fast it grows.
+        // Without `follow`, the response stops at the stream's end at the time of the request, even if the stream keeps
+        // growing.
         end: (!parameters.follow).then_some(page.end),
         version,
         api,
@@ -140,7 +142,7 @@ pub(super) async fn read(
 
 /// Trim a stream
 ///
-/// Removes its events before an offset, on every node. Nobody can read them from then on.
+/// Permanently removes the events before an offset, on every node.
 #[utoipa::path(
     post, path = "/v1/streams/{stream}/trim", tag = "streams", operation_id = "trim_stream",
     params(("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers")),
@@ -166,13 +168,13 @@ pub(super) async fn trim(
     .await
 }
 
-/// The version that the reader asks for, or that its consumer is pinned to.
+/// Returns the event version that the reader requested, or that its consumer is pinned to.
 async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Result<Option<u16>, Refusal> {
     match (parameters.event_version, &parameters.consumer) {
         (Some(0), _) => Err(Refusal::malformed("`event_version` counts from 1")),
         (Some(version), _) => Ok(Some(version)),
         (None, Some(name)) => {
-            // It may have been pinned just now.
+            // Catch up first, because the consumer may have just been pinned.
             api.shown(Consistency::Linearizable).await?;
             Ok(api.cluster.catalog().pin(stream, name))
         }
@@ -180,15 +182,16 @@ async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Resu
     }
 }
 
-/// Where a reader that names a place began; one that names none began with the first event that there was.
+/// Returns the offset at which the reader originally started. `None` means that it started at the first available
+/// event.
 fn begun(api: &Api, stream: &str, parameters: &EventsParameters) -> Option<Offset> {
     let consumer = || consumers::find(api, stream, parameters.consumer.as_ref()?).ok();
     let from = parameters.from.map(Offset);
     from.or_else(|| Some(consumer()?.offset))
 }
 
-/// The first events of an answer, and where they begin: behind the last event that the client got, where it says, where
-/// the consumer stands, or with the first event that is there.
+/// Returns the first page of a response and its offset. In order of precedence, the page starts after `Last-Event-ID`,
+/// at `from`, at the consumer's offset, or at the first available event.
 async fn first_page(
     api: &Api,
     stream: &str,
@@ -205,7 +208,7 @@ async fn first_page(
         };
     }
     if let Some(name) = &parameters.consumer {
-        // A place that is older than the last commit would give events again that are done with.
+        // A stale offset would redeliver events that the consumer has already committed.
         api.shown(Consistency::Linearizable).await?;
         let from = consumers::find(api, stream, name)?.offset;
         let page = page(from)
@@ -217,7 +220,7 @@ async fn first_page(
     loop {
         match page(from).await {
             Ok(page) => return Ok((from, page)),
-            // It may be trimmed again and again meanwhile, but each time further.
+            // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
             Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
             Err(error) => return Err(codes::of_read(&error)),
         }
@@ -232,7 +235,7 @@ fn past_end(stream: &str, from: Offset, end: Offset) -> Refusal {
     Refusal::new(Code::OffsetPastEnd, detail)
 }
 
-/// The offset behind the last event that the client has seen, if it says so.
+/// Returns the offset after the last event that the client received, if it sent `Last-Event-ID`.
 fn resumed(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
     match last_event_id(headers)? {
         None => Ok(None),

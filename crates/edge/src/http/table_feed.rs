@@ -1,4 +1,5 @@
-//! `GET`, `PUT` and `DELETE /v1/apps/{app}/tables/{table}/changes`: rows, and then each change of them.
+//! `GET`, `PUT` and `DELETE /v1/apps/{app}/tables/{table}/changes`: a table's feed, which is its rows followed by every
+//! later change.
 
 use std::sync::Arc;
 
@@ -37,10 +38,11 @@ impl Parameters for RowChangesParameters {
 
 /// Follow a table
 ///
-/// Its rows, and then each change of them in the order of the log: as lines of JSON, or as server-sent events. A record with `complete`
-/// says that all rows have come as they were with that entry. A row comes in the shape that the version in force reads, a change in the
-/// one in which it was written; `shape` names it. Each record has a `cursor`, with which any node goes on behind it; browsers
-/// send it back by themselves. The table's feed must be on: `PUT` switches it on.
+/// Returns the table's rows, followed by every change in log order, as newline-delimited JSON or server-sent events. A
+/// record with `complete` indicates that all rows have been sent as of that entry. A row has the shape that the active
+/// version reads, and a change has the shape in which it was written; `shape` gives the number. Each record has a
+/// `cursor`, from which any node can resume; browsers send it back automatically. The table's feed must first be
+/// enabled with `PUT`.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/changes", tag = "reads", operation_id = "follow_table",
     params(
@@ -67,7 +69,7 @@ pub(super) async fn follow(
     let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
     let cursor = last.or(parameters.cursor.as_deref());
     let cursor = cursor.filter(|cursor| !cursor.is_empty());
-    // Behind this nothing is missing here that the cursor's node may have had.
+    // After catching up, this node has everything that the node which issued the cursor had.
     let shown = api.shown(Consistency::Linearizable).await?;
     let place = match (cursor, parameters.from) {
         (Some(cursor), _) => {
@@ -105,7 +107,7 @@ pub(super) async fn follow(
         is_told: true,
         ready: Vec::new(),
     };
-    // The first page is read before the answer begins: what is wrong is a problem and not an empty body.
+    // Read the first page before starting the response, so that a failure produces an error instead of an empty body.
     followed.read_on().await?;
     followed.require_there().await?;
     if form.is_again(&headers) && followed.ready.is_empty() && followed.is_through() {
@@ -114,10 +116,10 @@ pub(super) async fn follow(
     Ok(form.answer(followed))
 }
 
-/// Switch a table's feed on
+/// Enable a table's feed
 ///
-/// From the entry of the answer on, all changes of the table's rows are kept, as long as events of streams are. That costs each write of a
-/// row the write of an event.
+/// From the returned log index on, all changes to the table's rows are retained for as long as stream events are. Each
+/// row write then also writes an event.
 #[utoipa::path(
     put, path = "/v1/apps/{app}/tables/{table}/changes", tag = "applications", operation_id = "switch_feed_on",
     params(
@@ -134,9 +136,9 @@ pub(super) async fn switch_on(
     switch(state, path, request, true).await
 }
 
-/// Switch a table's feed off
+/// Disable a table's feed
 ///
-/// Whoever follows the table begins again with the rows once it is on again.
+/// If the feed is enabled again, its readers must start over with the rows.
 #[utoipa::path(
     delete, path = "/v1/apps/{app}/tables/{table}/changes", tag = "applications", operation_id = "switch_feed_off",
     params(
@@ -165,7 +167,7 @@ async fn switch(
         .await
 }
 
-/// A table that somebody follows.
+/// The state of one reader of a table's feed.
 struct Followed {
     span: Span,
     application: String,
@@ -174,11 +176,11 @@ struct Followed {
     follow: bool,
     form: Form,
     place: Place,
-    /// All changes up to this entry have been looked at, once the rows have come.
+    /// The index up to which all changes have been examined, once the rows have been sent.
     seen: Index,
-    /// Whether the last record that came has the cursor of this place.
+    /// Whether the last record that was sent carries the cursor of the current position.
     is_told: bool,
-    /// Records that were read and not sent yet.
+    /// Encoded records that have not been sent yet.
     ready: Vec<u8>,
 }
 
@@ -198,7 +200,7 @@ impl Feed for Followed {
             self.read_on().await.map_err(said)?;
             let is_quiet = self.ready.is_empty() && self.place == before;
             let woken = if is_quiet { self.span.wait().await } else { Woken::Grown };
-            // Changes of other rows than those that are wanted may wake it all the time.
+            // Changes to rows outside the prefix can wake the reader continuously, and must not suppress the heartbeat.
             let waited = api.environment.clock.now() - begun;
             match woken {
                 Woken::Stopped => return Ok(None),
@@ -214,11 +216,11 @@ impl Feed for Followed {
 }
 
 impl Followed {
-    /// Reads the next records, which may be none.
+    /// Reads the next records, if there are any, into `ready`.
     async fn read_on(&mut self) -> Result<(), Refusal> {
         match self.place.clone() {
             Place::Begin => {
-                // Rows that change while others are read come again, with their changes since now.
+                // Rows that change during the scan are sent again later, with the changes since this point.
                 let now = self.changes(ChangesFrom::End, None).await?;
                 self.rows(now.since, now.end, Bytes::new()).await
             }
@@ -237,7 +239,7 @@ impl Followed {
         }
     }
 
-    /// Whether all has come that was there, where nobody waits for more.
+    /// Returns whether a reader without `follow` has received everything up to the end of the feed.
     fn is_through(&self) -> bool {
         let (Place::Feed { at, .. }, Some(end)) = (&self.place, self.span.end) else {
             return false;
@@ -245,7 +247,8 @@ impl Followed {
         matches!(at, InFeed::Changes { next, complete: None } if *next >= end)
     }
 
-    /// Refuses a place behind the end of the feed: that is of another history, and changes would pass it by.
+    /// Rejects a position past the end of the feed. Such a position comes from a different history, and the reader
+    /// would miss changes.
     async fn require_there(&self) -> Result<(), Refusal> {
         let next = match &self.place {
             Place::Feed {
@@ -262,8 +265,8 @@ impl Followed {
         }
     }
 
-    /// What says that the connection lives: with a cursor, if there were changes that are not wanted here. One of long ago may not be
-    /// there any more when somebody wants to go on with it.
+    /// Returns a heartbeat. If changes were filtered out since the last record, it carries a new cursor, because the
+    /// old position may be trimmed before the reader resumes from it.
     fn sign_of_life(&mut self) -> Result<Bytes, Refusal> {
         if self.is_told {
             return Ok(self.form.heartbeat());
@@ -284,7 +287,7 @@ impl Followed {
         page.map_err(|error| codes::of_read(&error))
     }
 
-    /// A page of rows.
+    /// Reads a page of rows into `ready`.
     async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), Refusal> {
         let start = match after.is_empty() {
             true => self.prefix.clone(),
@@ -298,7 +301,7 @@ impl Followed {
             limit: SCAN_ROWS_MAX,
             reverse: false,
         };
-        // The version that answers may change meanwhile, and with it the shape.
+        // The active version, and therefore the shape, can change during the read.
         let (shape, answer) = loop {
             let before = self.shape();
             let answer = self.span.api.read(read.clone(), Consistency::Linearizable).await?;
@@ -330,7 +333,7 @@ impl Followed {
         Ok(())
     }
 
-    /// When a row is deleted by itself.
+    /// Returns the time at which a row expires, if it has one.
     async fn expires_at(&self, key: &Bytes) -> Result<Option<u64>, Refusal> {
         let catalog = self.span.api.cluster.catalog();
         let tables = catalog.applications.get(&self.application).map(|known| &known.tables);
@@ -349,7 +352,7 @@ impl Followed {
         }
     }
 
-    /// The shape in which documents are read now.
+    /// Returns the shape in which the active version reads documents.
     fn shape(&self) -> u16 {
         let catalog = self.span.api.cluster.catalog();
         let version = catalog.in_force(&self.application);
@@ -357,11 +360,12 @@ impl Followed {
         spec.map_or(1, |spec| spec.shape.0)
     }
 
-    /// Changes, and where all rows have come as they were with an entry, that they have.
+    /// Encodes a page of changes. If `complete` is set, inserts the completion record after the changes up to that
+    /// index.
     async fn show(&mut self, page: ChangePage, mut complete: Option<Index>) -> Result<(), Refusal> {
         let ChangePage { changes, since, end } = page;
         if !self.follow && self.span.end.is_none() {
-            // Where the answer ends, however fast the table changes.
+            // Fix the end of the response now, even if the table keeps changing.
             self.span.end = Some(end);
         }
         let stand = |followed: &mut Followed, next: Offset, complete: Option<Index>| {

@@ -35,9 +35,9 @@ impl Parameters for ConsistencyParameter {
     const NAMES: &'static [&'static str] = &["consistency"];
 }
 
-/// The tables of an application
+/// List an application's tables
 ///
-/// Those of the version in force.
+/// Returns the tables of the active version.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables", tag = "reads", operation_id = "list_tables",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
@@ -64,9 +64,9 @@ pub(super) async fn list(
     }
 }
 
-/// One row
+/// Get a row
 ///
-/// Its document comes in the shape of the version in force. Bytes of the key that are no text are percent-escaped.
+/// The document has the shape of the active version. Bytes of the key that are not text must be percent-encoded.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows/{key}", tag = "reads", operation_id = "get_row",
     params(
@@ -82,7 +82,7 @@ pub(super) async fn row(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<RowAnswer>, Refusal> {
-    // A key may be any bytes, and axum's paths are text.
+    // A key can contain any bytes, but axum's path extractor only produces strings.
     let [application, table] = [2, 4].map(|place| path_bytes(&uri, place));
     let [application, table] = [application, table].map(|name| String::from_utf8_lossy(&name).into_owned());
     let key = path_bytes(&uri, 6);
@@ -111,10 +111,11 @@ pub(super) async fn row(
     }
 }
 
-/// Rows in order of key
+/// Scan rows in key order
 ///
-/// A page of them, as of one index. While `more` is true, the same request with `cursor` set to `next` gives the page
-/// behind it: nothing that stays in the table is left out or given twice, whatever is written in between.
+/// Returns one page, read at a single index. While `more` is true, repeat the request with `cursor` set to `next` to
+/// get the next page. A row that remains in the table is never skipped or returned twice, regardless of concurrent
+/// writes.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows", tag = "reads", operation_id = "scan_rows",
     params(
@@ -163,10 +164,10 @@ pub(super) async fn rows(
     }
 }
 
-/// What a range of rows adds up to
+/// Get the digest of a range of rows
 ///
-/// To compare tables of two clusters without reading them: ask the one, then the other with the same `cursor` and with `until` set to the
-/// first one's `next`. Tables with the same rows give the same.
+/// Compares the tables of two clusters without transferring the rows. Query the first cluster, then query the second
+/// with the same `cursor` and with `until` set to the first response's `next`. Identical rows produce the same digest.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/digest", tag = "reads", operation_id = "range_digest",
     params(
@@ -215,7 +216,7 @@ pub(super) async fn digest(
     }))
 }
 
-/// The name of a table: what stands for an index where it is read has a route of its own.
+/// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
 pub(super) fn plain(table: String) -> Result<String, Refusal> {
     match table.contains('/') {
         true => Err(Refusal::new(Code::UnknownTable, format!("there is no table {table:?}"))),
@@ -223,7 +224,7 @@ pub(super) fn plain(table: String) -> Result<String, Refusal> {
     }
 }
 
-/// The keys that a scan asks for: those that fit all that it names.
+/// Returns the key range of a scan: the intersection of `prefix`, `start` and `end`.
 fn range(uri: &Uri) -> Range {
     let [prefix, start, end] = ["prefix", "start", "end"].map(|name| parameter_bytes(uri, name));
     let prefix = prefix.unwrap_or_default();
@@ -234,7 +235,7 @@ fn range(uri: &Uri) -> Range {
     }
 }
 
-/// The first key behind all that begin with `prefix`; none when there can be none.
+/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such key.
 pub(super) fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut after = prefix[..=last].to_vec();

@@ -1,4 +1,4 @@
-//! `POST /v1/takeovers`: this cluster takes over from another one, with its clients.
+//! `POST /v1/takeovers`: this cluster takes over the clients of another cluster.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use super::{Api, changes, check_numbers, coming, handover, parse};
 use crate::codes::Refusal;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
-/// For how many milliseconds the other cluster may stop, where nobody says otherwise.
+/// The default time for which the source cluster may hold requests, in milliseconds.
 pub(super) const HOLD_MS: u64 = 5000;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused]);
 problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
-/// From whom this cluster has taken over
+/// List this cluster's takeovers
 #[utoipa::path(
     get, path = "/v1/takeovers", tag = "migrations", operation_id = "list_takeovers",
     responses((status = 200, description = "By id.", body = TakeoverList), ListProblems),
@@ -52,8 +52,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
 
 /// Take over from another cluster
 ///
-/// With all its clients, behind all that they have there: every table and stream must come here already and be followed, or be given up by
-/// name; else the change is aborted, and says what is missing. The other cluster stops for a moment and then passes requests on to this one.
+/// Takes over all clients of the source cluster, with everything that they have written. Every table and stream must
+/// already be migrated and followed, or be excluded by name. Otherwise the change is aborted, and reports what is
+/// missing. The source cluster pauses briefly, and then forwards requests to this cluster.
 #[utoipa::path(
     post, path = "/v1/takeovers", tag = "migrations", operation_id = "take_over",
     request_body(content = TakeoverRequest, description = "From whom.", example = json!({"from": ["127.0.0.1:8070"]})),
@@ -82,10 +83,10 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     api.planned(request, Body::PlanTakeover(plan)).await
 }
 
-/// Serve though the other cluster is lost
+/// Force a takeover from a lost cluster
 ///
-/// That is lost after it had stopped, and before anybody heard that it has handed over. If it has not, and still runs somewhere, both clusters
-/// take writes from then on.
+/// Use this if the source cluster was lost after it was fenced, but before it confirmed the handover. If it has not
+/// handed over and is still running somewhere, both clusters will accept writes.
 #[utoipa::path(
     post, path = "/v1/takeovers/{takeover}/force", tag = "migrations", operation_id = "force_takeover",
     params(("takeover" = u64, Path, description = "The change's id.", example = 12)),

@@ -1,4 +1,4 @@
-//! What a route takes of whoever asks, before anything else is looked at.
+//! The permission that each route requires. It is checked before the request is processed.
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::Method;
@@ -9,12 +9,12 @@ use super::body::{self, Media};
 use super::extract::{parameter_bytes, unescape};
 use super::routes::TABLE;
 
-/// As the table of routes says it. A name in braces is that part of the path.
+/// A route's required permission, as declared in the route table. A name in braces refers to that path parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Takes {
-    /// Nothing: whoever watches over a node, and whoever reads the manual.
+    /// No permission, for health checks and documentation.
     Nothing,
-    /// The secret of the node's data directory.
+    /// Requires the secret that is stored in the node's data directory.
     Ownership,
     /// The inner permission. If a principal has only other rights, its request is recorded in the audit stream as that operation.
     Audited(&'static Takes, Operation),
@@ -28,7 +28,7 @@ pub(super) enum Takes {
     SetCollection,
     /// The permissions to change `documents`, and to clear `{collection}` if it is dropped permanently.
     DropCollection,
-    /// The right to the events of `{stream}`.
+    /// The permission to read the events of `{stream}`.
     Events,
     /// See [`Wish::to`].
     To(Right),
@@ -64,7 +64,7 @@ fn route_of(request: &Request) -> (&'static str, Takes) {
     route.map_or(("", Takes::To(Right::See)), |(_, path, takes)| (*path, *takes))
 }
 
-/// What a request asks for.
+/// The properties of a request that determine which permissions it requires.
 pub(super) struct Asked {
     pub takes: Takes,
     pub method: Method,
@@ -72,7 +72,7 @@ pub(super) struct Asked {
     pub is_file: bool,
     /// Whether a collection is to be dropped with its documents.
     pub is_permanent: bool,
-    /// The parameters of its path, unescaped as a handler sees them.
+    /// The path parameters, unescaped as a handler receives them.
     parameters: Vec<(&'static str, String)>,
 }
 

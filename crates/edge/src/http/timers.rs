@@ -24,19 +24,19 @@ use crate::limits::{DOCUMENT_BODY_BYTES_MAX, SCAN_ROWS_DEFAULT};
 problems!(Problems: READ, &[Code::UnknownTable]);
 problems!(ResolveProblems: WRITE, &[Code::UnknownApplication, Code::NotFound, Code::ChangeRefused]);
 
-/// Timers per read while counting. Each read delays apply, so it is kept short.
+/// The number of timers per read while counting. Each read delays apply, so it is kept short.
 const COUNT_PAGE_ROWS: usize = 2_000;
-/// Reads after which the counts are reported as lower bounds.
+/// The number of reads after which counting stops and the counts are reported as lower bounds.
 const COUNT_PAGES_MAX: usize = 500;
 
 impl Parameters for TimersParameters {
     const NAMES: &'static [&'static str] = &["limit", "cursor", "consistency"];
 }
 
-/// Timers of an application
+/// List an application's timers
 ///
-/// Pending timers in key order, including failed timers that wait for a retry. Each document has `at_ms`, `command` and
-/// `payload`, and `version` unless the payload version is 1.
+/// Returns pending timers in key order, including failed timers that are waiting for a retry. Each document has
+/// `at_ms`, `command` and `payload`, and `version` unless the payload version is 1.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/timers", tag = "applications", operation_id = "list_timers",
     params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),
@@ -50,10 +50,11 @@ pub(super) async fn list(
     page(&api, application, TIMERS, &parameters).await
 }
 
-/// Failed timers of an application
+/// List an application's failed timers
 ///
-/// Timers whose command failed, in key order. Each document has `attempts`, the error `code`, the application's `panic`
-/// message if there is one, `failed_at_ms`, `retry_at_ms`, and the original `timer`. Below level 3 the list is empty.
+/// Returns the timers whose command failed, in key order. Each document has `attempts`, the error `code`, the
+/// application's `panic` message if there is one, `failed_at_ms`, `retry_at_ms`, and the original `timer`. Below level
+/// 3 the list is empty.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/timers/failed", tag = "applications", operation_id = "list_failed_timers",
     params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),

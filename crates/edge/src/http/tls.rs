@@ -1,4 +1,4 @@
-//! `/v1/tls`: how connections are secured, and changes of it.
+//! `/v1/tls`: shows and changes the cluster's TLS settings.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
 
-/// How connections are secured
+/// Get the TLS settings
 ///
-/// As the cluster has it, and what this node has for it.
+/// Returns the cluster's TLS settings, and this node's certificate and trusted certificate authorities.
 #[utoipa::path(
     get, path = "/v1/tls", tag = "access", operation_id = "show_tls",
     responses((status = 200, description = "With the node's certificate.", body = TlsInfo), ShowProblems),
@@ -58,10 +58,11 @@ fn record(certificate: &Certificate) -> CertificateRecord {
     }
 }
 
-/// Secure connections in another way
+/// Change the TLS settings
 ///
-/// It is so once every voter could do with it, and everybody who has come to one lately: `GET /v1/changes/all` says what it waits for.
-/// Until it is finalized it can be taken back (`POST /v1/changes/{change}/revert`).
+/// The change takes effect once every voter and every recently connected client is compatible with it. `GET
+/// /v1/changes/all` shows what it is waiting for. It can be reverted (`POST /v1/changes/{change}/revert`) until it is
+/// finalized.
 #[utoipa::path(
     post, path = "/v1/tls", tag = "access", operation_id = "plan_tls",
     request_body(content = TlsRequest, description = "What is to change.", example = json!({"only": true})),
@@ -78,7 +79,7 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
         .await
 }
 
-/// What is to count, from what does.
+/// Returns the settings that result from applying the request to the current ones.
 pub(super) fn changed(mut security: Security, asked: TlsRequest) -> Result<Security, Refusal> {
     match asked {
         TlsRequest {

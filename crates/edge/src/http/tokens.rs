@@ -1,4 +1,4 @@
-//! `/v1/tokens`: by which programs say who they are.
+//! `/v1/tokens`: the tokens with which clients authenticate.
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 
-/// All tokens
+/// List tokens
 ///
-/// As far as the cluster knows them: it keeps a hash of each.
+/// Returns metadata only, because the cluster stores just a hash of each token.
 #[utoipa::path(
     get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
     responses((status = 200, description = "By principal.", body = TokenList), ListProblems),
@@ -39,9 +39,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
     Ok(Json(TokenList { index: index.0, tokens }))
 }
 
-/// Make a token
+/// Create a token
 ///
-/// It is shown in this answer, and never again. Send it as `Authorization: Bearer TOKEN`.
+/// The token appears only in this response, and cannot be retrieved later. Send it as `Authorization: Bearer TOKEN`.
 #[utoipa::path(
     post, path = "/v1/tokens", tag = "access", operation_id = "make_token",
     request_body(content = TokenRequest, description = "Whose, and for how long.", example = json!({"principal": "ada", "roles": ["client"]})),
@@ -74,7 +74,7 @@ pub(super) async fn make(State(api): State<Arc<Api>>, request: Request) -> Resul
 
 /// Revoke a token
 ///
-/// No node takes it any more, and nothing that came with it is applied.
+/// All nodes reject the token from then on, and pending requests that were authenticated with it are not applied.
 #[utoipa::path(
     delete, path = "/v1/tokens/{token}", tag = "access", operation_id = "revoke_token",
     params(("token" = String, Path, description = "Its id, as in the list.", example = "0123456789abcdef")),

@@ -1,4 +1,4 @@
-//! `/v1/topics`: plain topics of Kafka's clients.
+//! `/v1/topics`: plain Kafka topics, which do not belong to an application.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,9 +21,9 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused]);
 
-/// All plain topics
+/// List plain topics
 ///
-/// Their records are written and read over Kafka's protocol.
+/// Their records are written and read with the Kafka protocol.
 #[utoipa::path(
     get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
     responses((status = 200, description = "By name.", body = TopicList), ListProblems),
@@ -66,7 +66,7 @@ pub(super) async fn create(
     change(&api, request, ChangeTopic { topic, step }).await
 }
 
-/// Give a topic more partitions, or other configs
+/// Add partitions to a topic, or change its configs
 #[utoipa::path(
     patch, path = "/v1/topics/{topic}", tag = "streams", operation_id = "alter_topic",
     params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
@@ -86,7 +86,7 @@ pub(super) async fn alter(
     change(&api, request, ChangeTopic { topic, step }).await
 }
 
-/// Delete a topic, with its records and the offsets in it
+/// Delete a topic, with its records and committed offsets
 #[utoipa::path(
     delete, path = "/v1/topics/{topic}", tag = "streams", operation_id = "delete_topic",
     params(("topic" = String, Path, description = "The topic's name.", example = "orders")),

@@ -14,11 +14,12 @@ use crate::codes::{self, Refusal};
 
 problems!(Problems: READ);
 
-/// Who uses an application
+/// Get an application's usage
 ///
-/// Each command and version of its payload that was ever run: how often, and when last in log time. A repeat that was answered
-/// from the session counts once. And each named consumer of its streams, with the version of events that it gets. `timers`
-/// counts the pending timers of each command and payload version.
+/// For each command and payload version that has ever run, returns the number of runs and the log time of the latest. A
+/// retry that was served from its session is not counted again. Also returns each named consumer of the application's
+/// streams, with the event version that it receives. `timers` counts the pending timers of each command and payload
+/// version.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/usage", tag = "applications", operation_id = "show_usage",
     params(("app" = String, Path, description = "The application's name.", example = "ledger"), ConsistencyParameter),
@@ -64,7 +65,7 @@ async fn read(api: &Api, application: &str, fresh: Consistency) -> Result<(Index
     }
 }
 
-/// Says of each table that a plan leaves out when it was written last.
+/// Reports when each table that a plan drops was last written.
 pub(super) fn of_tables_dropped(
     api: &Api,
     (plan, safeguards): (&PlanApplication, &Safeguards),
@@ -87,7 +88,7 @@ pub(super) fn of_tables_dropped(
     checks.collect()
 }
 
-/// Says of each command that a plan drops whether anybody sends it.
+/// Returns a warning for each command that a plan drops although clients have sent it.
 pub(super) async fn of_dropped(
     api: &Api,
     (plan, safeguards): (&PlanApplication, &Safeguards),

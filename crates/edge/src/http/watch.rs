@@ -1,4 +1,4 @@
-//! `GET /v1/watch`: status, changes and applications, each as soon as it changes.
+//! `GET /v1/watch`: streams updates to the status, changes and applications.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const KINDS: [&str; 3] = ["status", "change", "application"];
 #[derive(Default, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct WatchParameters {
-    /// Only these kinds, with commas between them: `status`, `change`, `application`.
+    /// A comma-separated list of the record kinds to return: `status`, `change`, `application`.
     #[param(example = "status,change")]
     kinds: Option<String>,
 }
@@ -37,13 +37,13 @@ impl Parameters for WatchParameters {
     const NAMES: &'static [&'static str] = &["kinds"];
 }
 
-/// Watch everything that happens to the cluster
+/// Watch the cluster
 ///
-/// Begins with how things are: the node's status, each application, and each change that has not ended. Then comes each
-/// of them again whenever it has changed, whole. With `Last-Event-ID`, changes that have ended since are shown as well,
-/// so that no end is missed. What counts as a change of the status is the role, term, leader, level, members and why the
-/// node is parked; how far the log has come is not. Empty lines (or comments) show that the connection lives. As lines of
-/// JSON, or as server-sent events with `Accept: text/event-stream`.
+/// Starts with the current state: the node's status, each application, and each change that has not ended. After that,
+/// each record is sent again in full whenever it changes. With `Last-Event-ID`, changes that have ended since that
+/// index are included too, so that the client misses no outcome. The status is sent again when the role, term, leader,
+/// level, members or reason for parking changes, but not when the log advances. Empty lines (or comments) are
+/// heartbeats. The response is newline-delimited JSON, or server-sent events with `Accept: text/event-stream`.
 #[utoipa::path(
     get, path = "/v1/watch", tag = "cluster", operation_id = "watch",
     params(
@@ -94,11 +94,11 @@ struct Watch {
     kinds: BTreeSet<&'static str>,
     since: Option<Index>,
     shown: Shown,
-    /// When the client last heard anything.
+    /// The time at which a record or heartbeat was last sent.
     heard: Moment,
 }
 
-/// What the client knows. It is bounded as the catalog is.
+/// The state that the client has received. Its size is bounded by the size of the catalog.
 #[derive(Default)]
 struct Shown {
     status: Option<Status>,
@@ -129,9 +129,9 @@ impl Feed for Watch {
 }
 
 impl Watch {
-    /// Records of all that has changed since the last look, and the index as of which.
+    /// Returns the applied index, and the encoded records of everything that changed since the previous call.
     fn news(&mut self) -> Result<(Index, Bytes), String> {
-        // The status is taken first: what the catalog shows is then never older than the index says.
+        // Read the status first, so that the catalog is never older than the reported index.
         let status = status::of_node(&self.api);
         let catalog = self.api.cluster.catalog();
         let index = Index(status.applied);
@@ -184,7 +184,8 @@ impl Watch {
         let shown = std::mem::take(&mut self.shown.changes);
         for upgrade in catalog.upgrades() {
             let (id, change, _) = upgrade;
-            // A blocker says how long it has lasted. That alone is no news: what is compared knows no time.
+            // A blocker includes its duration. Compare records at a fixed time, so that elapsed time alone does not
+            // count as an update.
             let timeless = changes::record(catalog, upgrade, Now::default(), self.caller.as_ref());
             let last = change.history.last().map(|event| event.index);
             let is_news = match begins {
@@ -201,14 +202,15 @@ impl Watch {
         }
     }
 
-    /// Waits until it is worth another look, for less than a heartbeat.
+    /// Waits until something may have changed, for at most one heartbeat interval.
     async fn wait(&self, applied: Index) {
         let api = &self.api;
         let environment = &api.environment;
         let leader = api.cluster.status().leader;
         let applied = async {
             api.cluster.applied(applied.next()).await;
-            // A busy cluster applies thousands of entries a second, and hardly one of them is news.
+            // Limit the polling rate: a busy cluster applies thousands of entries per second, and few of them produce
+            // an update.
             environment.sleep(FOLLOW_PAUSE).await;
         }
         .fuse();
@@ -229,7 +231,7 @@ impl Watch {
     }
 }
 
-/// The status without what moves with every entry.
+/// Returns the status with the fields that change on every entry cleared.
 fn without_progress(status: &Status) -> Status {
     let mut timeless = status.clone();
     (timeless.last, timeless.committed, timeless.applied) = (0, 0, 0);

@@ -1,4 +1,5 @@
-//! An answer that goes on for as long as whoever asked may still have it: a token may be revoked, or a role taken away, meanwhile.
+//! Ends a streaming response when the caller loses its permission, for example because its token is revoked or its role
+//! is removed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,10 +11,10 @@ use axum::response::Response;
 use environment::{Clock, Moment};
 use hyper::body::{Body as _, Frame, SizeHint};
 
-/// How often that is looked at, at most.
+/// The minimum interval between permission checks.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Ends an answer whose length is not known once `may` says no.
+/// Wraps a response of unknown length so that its body ends once `may` returns false.
 pub(super) fn while_allowed(
     response: Response,
     clock: Arc<dyn Clock>,

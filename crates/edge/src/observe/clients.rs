@@ -1,15 +1,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// What clients say of themselves may be anything: so many releases are told apart.
+/// The maximum number of distinct client releases that are tracked. Clients can report any string, so the rest share
+/// one entry.
 const RELEASES_TOLD: usize = 16;
 
-/// Who has a connection of the framed protocol open, by the release that it says it is of.
+/// The number of open binary protocol connections, by the release that each client reports.
 #[derive(Debug, Default)]
 pub(crate) struct Clients(Mutex<BTreeMap<String, u64>>);
 
 impl Clients {
-    /// Counts one more for as long as the guard lives.
+    /// Counts a connection until the returned guard is dropped.
     #[must_use = "it counts only for as long as it lives"]
     pub fn hold(&self, binary: &str) -> Connected<'_> {
         let binary = self.with(|clients| {
@@ -21,7 +22,7 @@ impl Clients {
         Connected { clients: self, binary }
     }
 
-    /// How many are connected of each release.
+    /// Returns the number of connections of each release.
     pub fn count(&self) -> BTreeMap<String, u64> {
         self.with(|clients| clients.clone())
     }
@@ -31,7 +32,7 @@ impl Clients {
     }
 }
 
-/// One of the [`Clients`].
+/// A guard that counts one connection in [`Clients`].
 #[derive(Debug)]
 pub(crate) struct Connected<'a> {
     clients: &'a Clients,

@@ -9,13 +9,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Observer;
 
-/// A connection whose bytes are counted, and which ends when its client takes none of them for too long.
+/// A connection that counts its bytes, and fails if the client stops reading for too long.
 pub(crate) struct Counted {
     stream: Box<dyn Stream>,
     observer: Arc<Observer>,
     environment: Environment,
     stall_time_max: Duration,
-    /// Runs while the client takes nothing.
+    /// The stall timer, which runs while writes are blocked.
     stalled: Option<BoxFuture<'static, ()>>,
 }
 
@@ -35,7 +35,7 @@ impl Counted {
         }
     }
 
-    /// What came of a write: however little was taken, the client has its whole time again.
+    /// Handles the result of a write. Any progress resets the stall timer.
     fn written(&mut self, context: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         let Poll::Ready(written) = written else {
             let clock = &self.environment.clock;

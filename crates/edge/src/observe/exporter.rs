@@ -12,16 +12,17 @@ use super::otlp::{self, Resource};
 use super::{Observer, measures::EdgeMeasures};
 use crate::limits::{EXPORT_BATCH_MAX, EXPORT_FAILURE_AGAIN, EXPORT_PAUSE, EXPORT_TIME_MAX};
 
-/// Where an OpenTelemetry collector takes OTLP over HTTP: `http://HOST:PORT`, with a path before `/v1/traces` if need be.
+/// The OTLP/HTTP endpoint of an OpenTelemetry collector: `http://HOST:PORT`, optionally with a path that precedes
+/// `/v1/traces`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     /// `HOST:PORT`.
     address: String,
-    /// Beginning with a slash.
+    /// The request path, which begins with a slash.
     path: String,
 }
 
-/// Why that is no endpoint.
+/// The error returned when an [`Endpoint`] cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{given:?} is no OTLP endpoint that a node can speak to: {reason}")]
 pub struct InvalidEndpoint {
@@ -68,11 +69,12 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Sends traces to a collector. What it does not take is dropped and counted: a command never waits for its trace.
+/// Sends traces to a collector. Traces that the collector does not accept are dropped and counted, so a command never
+/// waits for the export.
 pub(super) struct Exporter {
     environment: Environment,
     endpoint: Endpoint,
-    /// Not held, so that the channel ends with the edge.
+    /// A weak reference, so that the channel closes when the edge is dropped.
     observer: Weak<Observer>,
     binary: String,
     failures: Rarely,
@@ -89,7 +91,7 @@ impl Exporter {
         }
     }
 
-    /// Until the edge is gone.
+    /// Exports traces in batches until the edge is dropped.
     pub async fn run(self, mut traces: mpsc::Receiver<Arc<Trace>>) {
         let options = Options::new([self.endpoint.address.clone()])
             .named("trace export")
@@ -112,14 +114,14 @@ impl Exporter {
                 return;
             };
             let sent = self.send(&http, otlp::request(&resource, &batch)).await;
-            // Not held while the collector takes its time: the node behind it may have to be let go of.
+            // The observer is not held during the request, because a slow collector must not keep the node alive.
             if let Some(observer) = self.observer.upgrade() {
                 self.note(&observer.measures, &batch, sent);
             }
         }
     }
 
-    /// Who sends, as of now; none once the edge is gone.
+    /// Returns the current resource attributes of this node, or `None` if the edge has been dropped.
     fn resource(&self) -> Option<Resource> {
         let observer = self.observer.upgrade()?;
         let status = observer.cluster.status();
@@ -130,7 +132,7 @@ impl Exporter {
         })
     }
 
-    /// How many spans the collector refused, and why, where it took the others.
+    /// Sends one export request. On partial success, returns the number of rejected spans and the reason.
     async fn send(&self, http: &Http, body: serde_json::Value) -> Result<Option<(u64, String)>, String> {
         let request =
             HttpRequest::post(&self.endpoint.path, body.to_string()).header("content-type", "application/json");
@@ -151,7 +153,7 @@ impl Exporter {
         };
         measures.spans_exported.add(spans - dropped);
         measures.spans_dropped.add(dropped);
-        // A collector may also warn of spans that it took.
+        // A collector may also return a warning for spans that it accepted.
         if (dropped > 0 || !reason.is_empty())
             && let Some(also) = self.failures.happened(self.environment.clock.now())
         {

@@ -7,11 +7,12 @@ use environment::Moment;
 
 use crate::limits::{TRACE_SLOWEST_TIME, TRACES_RECENT_MAX, TRACES_SLOWEST_MAX};
 
-/// Traces that are kept to be shown.
+/// The most recent and the slowest traces, retained for display.
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     traces: Mutex<Traces>,
-    /// The shortest of the slowest, microseconds, once there are as many as are kept: what is faster need not be told.
+    /// The duration of the fastest retained slow trace, in microseconds, or 0 until the list is full. A faster command
+    /// does not need a trace.
     bar_us: AtomicU64,
 }
 
@@ -24,12 +25,12 @@ struct Traces {
 }
 
 impl Kept {
-    /// Whether a command that took so long may be one of the slowest.
+    /// Returns whether a command of this duration may be one of the slowest.
     pub fn is_slow(&self, total_us: u64) -> bool {
         total_us > self.bar_us.load(Ordering::Relaxed)
     }
 
-    /// Keeps a trace, among the recent ones only if it is `recent`.
+    /// Adds a trace to the slowest if it qualifies, and to the recent ones if `recent` is set.
     pub fn keep(&self, trace: Arc<Trace>, recent: bool, now: Moment) {
         let mut traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
         if recent {
@@ -51,7 +52,7 @@ impl Kept {
         self.bar_us.store(bar_us, Ordering::Relaxed);
     }
 
-    /// All of them.
+    /// Returns the recent traces, and the slowest traces that have not expired.
     pub fn list(&self, now: Moment) -> TraceList {
         let traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
         let slowest = traces.slowest.iter().filter(|(at, _)| now - *at < TRACE_SLOWEST_TIME);

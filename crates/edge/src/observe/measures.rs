@@ -6,28 +6,32 @@ use environment::measure::{Counter, Gauge, Histogram, Page};
 
 use super::clients::Clients;
 
-/// What the edge counts and times.
+/// The edge's metrics.
 #[derive(Debug, Default)]
 pub(crate) struct EdgeMeasures {
     routes: RwLock<BTreeMap<String, Arc<RouteMeasures>>>,
-    /// Connections that are open, and those that were accepted.
+    /// The number of open HTTP connections.
     pub http_open: Gauge,
     pub frames_open: Gauge,
     pub clients: Clients,
-    /// Connections that wait for a place, those that ever had to, and those that got none.
+    /// The number of connections that are waiting for a slot.
     pub waiting: Gauge,
+    /// The total number of connections that had to wait for a slot.
     pub late: Counter,
+    /// The total number of connections that waited and were rejected.
     pub turned_away: Counter,
     pub http_accepted: Counter,
     pub frames_accepted: Counter,
     pub received_bytes: Counter,
     pub sent_bytes: Counter,
-    /// Requests that wait for a leader, and their bytes.
+    /// The number of requests that are waiting for a leader.
     pub held: Gauge,
     pub held_bytes: Gauge,
-    /// Requests passed on to the leader: answered there; not taken there; of unknown outcome.
+    /// The number of forwarded requests to which the leader responded.
     pub forwarded: Counter,
+    /// The number of forwarded requests that the leader did not execute.
     pub forwarded_in_vain: Counter,
+    /// The number of forwarded requests whose outcome is unknown.
     pub forwarded_unknown: Counter,
     pub slow_commands: Counter,
     pub traces: Counter,
@@ -35,21 +39,21 @@ pub(crate) struct EdgeMeasures {
     pub spans_dropped: Counter,
 }
 
-/// Of one route of the HTTP API, or one kind of frame.
+/// The metrics of one HTTP route or one frame type.
 #[derive(Debug)]
 pub(crate) struct RouteMeasures {
     took: Histogram,
-    /// By status, from 100 on.
+    /// Request counts, indexed by status code minus 100.
     statuses: Box<[Counter]>,
 }
 
 impl RouteMeasures {
-    /// A request was answered: for streams, its answer began.
+    /// Records a response. For a streaming response, the duration ends when the response starts.
     pub fn answered(&self, status: u16, took: Duration) {
         self.answered_together(1, status, took);
     }
 
-    /// So many requests that came together were answered together.
+    /// Records `count` requests that arrived and completed as one batch.
     pub fn answered_together(&self, count: u64, status: u16, took: Duration) {
         self.took.time_each(took, count);
         if let Some(answered) = self.statuses.get(usize::from(status).saturating_sub(100)) {
@@ -59,7 +63,7 @@ impl RouteMeasures {
 }
 
 impl EdgeMeasures {
-    /// Of a route, by its pattern.
+    /// Returns the metrics for a route pattern, and creates them on first use.
     pub fn route(&self, pattern: &str) -> Arc<RouteMeasures> {
         if let Some(known) = self.routes.read().unwrap_or_else(PoisonError::into_inner).get(pattern) {
             return known.clone();

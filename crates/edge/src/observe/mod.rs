@@ -1,4 +1,4 @@
-//! What the edge counts of itself, and the ways of single commands: their traces.
+//! The edge's metrics, and traces of individual commands.
 
 mod clients;
 mod counted;
@@ -31,21 +31,21 @@ pub use notes::EntryTimes;
 pub(crate) use notes::Notes;
 pub(crate) use parent::Parent;
 
-/// Writes what others count into the page of measures.
+/// A callback that adds the metrics of other components to the metrics page.
 pub type MorePage = Arc<dyn Fn(&mut Page) + Send + Sync>;
-/// Says when an entry that this node proposed came how far.
+/// A callback that returns the times at which an entry proposed by this node reached each stage.
 pub type EntryTimesOf = Arc<dyn Fn(Index) -> EntryTimes + Send + Sync>;
 
-/// What is shown of commands and their ways.
+/// Options for metrics and tracing.
 #[derive(Clone)]
 pub struct ObserveOptions {
-    /// What others count.
+    /// The source of other components' metrics.
     pub page: Option<MorePage>,
-    /// When entries came how far.
+    /// The source of each entry's stage times.
     pub entry_times: Option<EntryTimesOf>,
-    /// A command that takes longer is logged with its stages.
+    /// The duration from which a command is logged as slow, with its stages.
     pub slow_command: Duration,
-    /// One command in so many has its stages kept; 0: none is picked by chance.
+    /// The sampling rate: one in this many commands is traced. 0 disables sampling.
     pub trace_one_in: u64,
     /// The OpenTelemetry collector that traces are sent to.
     pub collector: Option<Endpoint>,
@@ -66,7 +66,7 @@ impl Default for ObserveOptions {
     }
 }
 
-/// Sees what passes through the edge.
+/// Records metrics and traces for the requests that pass through the edge.
 pub(crate) struct Observer {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
@@ -78,23 +78,23 @@ pub(crate) struct Observer {
     export: Option<mpsc::Sender<Arc<Trace>>>,
 }
 
-/// A command that was answered.
+/// A command whose response is ready.
 pub(crate) struct Answered<'a> {
-    /// A route's pattern, or a kind of frame.
+    /// The route's pattern, or the frame type.
     pub route: &'a str,
     pub application: &'a str,
     pub command: &'a str,
     pub status: u16,
-    /// The entry that decided it.
+    /// The index of the entry that contains the command.
     pub index: Option<Index>,
-    /// Whether another node wants the stages, which passed it on.
+    /// Whether the node that forwarded the command requested its trace.
     pub asked_by_peer: bool,
-    /// What the leader told of its part.
+    /// The leader's part of the trace, if the command was forwarded.
     pub leader: Option<Trace>,
 }
 
 impl Observer {
-    /// Begins to observe, and to export where a collector is named.
+    /// Creates the observer, and starts the exporter if a collector is configured.
     pub fn start(
         environment: Environment,
         cluster: Arc<dyn Cluster>,
@@ -133,7 +133,7 @@ impl Observer {
         self.environment.clock.now()
     }
 
-    /// Everything that is counted, as text; `follows` is whether this node reaches a leader that a majority follows.
+    /// Renders all metrics as text. `follows` is whether this node reaches a leader that has a quorum.
     pub fn page(&self, follows: bool, ready: bool) -> String {
         let mut page = Page::default();
         page.gauge(
@@ -150,13 +150,14 @@ impl Observer {
         page.text()
     }
 
-    /// The traces that are kept.
+    /// Returns the retained traces.
     pub fn traces(&self) -> TraceList {
         self.kept.list(self.now())
     }
 
-    /// A command that was received at that moment was answered just now. Gives its trace where somebody wants it; for
-    /// most commands this costs a look at the clock. Without notes it was given to the cluster when it was received.
+    /// Records the completion of a command that arrived at `received`. Returns its trace if the command is sampled,
+    /// slow or requested by a peer; for most commands the only cost is reading the clock. Without `notes`, the command
+    /// is assumed to have been submitted when it was received.
     pub fn command_answered(
         &self,
         received: Moment,
@@ -232,7 +233,8 @@ impl Observer {
         }
     }
 
-    /// A node that is slow is so for many: one line now and then tells what the page counts.
+    /// Logs a slow command. A slow node affects many commands, so the message is rate-limited; the metric counts them
+    /// all.
     fn log(&self, trace: &Trace, now: Moment) {
         let Some(also) = self.slow_log.happened(now) else {
             return;

@@ -7,27 +7,27 @@ use machine::{NodeId, StageTimes};
 
 use super::parent::{Parent, Place};
 
-/// When an entry came how far on the node that led, as far as is known.
+/// The times at which an entry reached each stage on the leader, where known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EntryTimes {
-    /// Its commands were packed and it was proposed.
+    /// The time at which the commands were batched and the entry was proposed.
     pub packed: Option<Moment>,
-    /// It was durable in the leader's own log.
+    /// The time at which the entry became durable in the leader's own log.
     pub appended: Option<Moment>,
-    /// It was known to be committed.
+    /// The time at which the leader learned that the entry was committed.
     pub committed: Option<Moment>,
-    /// Its apply began.
+    /// The time at which apply started.
     pub apply_begun: Option<Moment>,
-    /// Its apply ended.
+    /// The time at which apply finished.
     pub applied: Option<Moment>,
 }
 
-/// What is noted of a request on its way through the edge.
+/// The timings that are recorded for a request as it passes through the edge.
 #[derive(Debug)]
 pub(crate) struct Notes {
     pub received: Moment,
     given: Option<Parent>,
-    /// The client wants its stages.
+    /// Whether the client requested a trace.
     asked: bool,
     place: OnceLock<Place>,
     noted: Mutex<Noted>,
@@ -35,14 +35,14 @@ pub(crate) struct Notes {
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct Noted {
-    /// When it was last given to the cluster.
+    /// The time at which the request was last submitted to the cluster.
     pub submitted: Option<Moment>,
     pub waits: Vec<Wait>,
-    /// What the leader said of its part.
+    /// The leader's part of the trace.
     leader: Option<Trace>,
 }
 
-/// Time that it spent held, or at the leader.
+/// An interval in which the request was held, or was forwarded to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Wait {
     pub stage: StageName,
@@ -61,7 +61,7 @@ impl Notes {
         }
     }
 
-    /// Its place in a trace, decided when it is first asked for.
+    /// Returns the request's span context, and generates it on first use.
     pub fn place(&self, chance: &dyn Chance) -> Place {
         let fresh = || Place {
             sampled: self.is_recorded(),
@@ -70,22 +70,22 @@ impl Notes {
         *self.place.get_or_init(fresh)
     }
 
-    /// Whether somebody wants the trace that this request is part of.
+    /// Returns whether the client requested a trace, or the parent span is sampled.
     pub fn is_recorded(&self) -> bool {
         self.asked || self.given.is_some_and(|parent| parent.sampled)
     }
 
-    /// It is given to the cluster now.
+    /// Records that the request was submitted to the cluster.
     pub fn submitted(&self, at: Moment) {
         self.note(|noted| noted.submitted = Some(at));
     }
 
-    /// It spent that time so.
+    /// Records that the request spent an interval in `stage`.
     pub fn waited(&self, stage: StageName, from: Moment, to: Moment) {
         self.note(|noted| noted.waits.push(Wait { stage, from, to }));
     }
 
-    /// The leader took it, and said what its way took there.
+    /// Records the stage times that the leader reported for a forwarded request.
     pub fn leader_told(&self, leader: NodeId, times: StageTimes) {
         let mut stages = Vec::new();
         let mut stage = |stage: StageName, from: Option<u64>, to: Option<u64>| {
@@ -126,7 +126,7 @@ impl Notes {
         self.note(|noted| noted.leader = Some(trace));
     }
 
-    /// What the leader said of its part.
+    /// Returns the leader's part of the trace.
     pub fn of_leader(&self) -> Option<Trace> {
         self.noted().leader
     }
@@ -140,24 +140,25 @@ impl Notes {
     }
 }
 
-/// What a request's way is told from.
+/// The timings from which a request's stages are computed.
 pub(super) struct Way<'a> {
     pub received: Moment,
     pub noted: &'a Noted,
-    /// Of the entry in which the command was applied, where that was proposed here.
+    /// The times of the entry that contains the command, if this node proposed it.
     pub entry: EntryTimes,
-    /// What the leader told of its part.
+    /// The leader's part of the trace.
     pub leader: Option<&'a Trace>,
     pub answered: Moment,
 }
 
 impl Way<'_> {
-    /// Whether the entry was there before the request came: an earlier one's answer was repeated.
+    /// Returns whether the entry was applied before the request arrived, which means that the request was a retry and
+    /// received the original reply.
     pub fn is_repeat(&self) -> bool {
         self.entry.applied.is_some_and(|applied| applied < self.received)
     }
 
-    /// The stages, in the order in which they began.
+    /// Returns the stages, ordered by start time.
     pub fn stages(&self) -> Vec<TraceStage> {
         let mut stages = Vec::with_capacity(8);
         let mut stage = |stage: StageName, from: Moment, to: Moment| {
@@ -200,7 +201,8 @@ impl Way<'_> {
         stages
     }
 
-    /// The leader's clock is another one: its part is put into the middle of the time that its answer took.
+    /// Returns the leader's stages. The leader has a different clock, so they are centered within the forwarding
+    /// interval.
     fn leaders_stages(&self) -> Vec<TraceStage> {
         let passed_on = self.noted.waits.iter().rfind(|wait| wait.stage == StageName::Forwarded);
         let (Some(wait), Some(leader)) = (passed_on, self.leader) else {

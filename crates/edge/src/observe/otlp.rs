@@ -1,6 +1,5 @@
-//! Traces as OpenTelemetry wants them: OTLP over HTTP in its JSON form
-//! (<https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>): ids in hexadecimal, times and other 64-bit
-//! numbers as decimal strings, kinds and codes as numbers.
+//! Encodes traces in the JSON form of OTLP/HTTP (<https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>).
+//! Ids are hexadecimal, times and other 64-bit numbers are decimal strings, and kinds and codes are numbers.
 
 use std::sync::Arc;
 
@@ -14,19 +13,19 @@ const KIND_SERVER: u8 = 2;
 const STATUS_UNSET: u8 = 0;
 const STATUS_ERROR: u8 = 2;
 
-/// Who sends the traces.
+/// The OTLP resource, which identifies the node that exports the traces.
 pub(super) struct Resource {
     pub node: String,
     pub cluster: String,
     pub binary: String,
 }
 
-/// The spans that a trace becomes.
+/// Returns the number of spans that are exported for a trace.
 pub(super) fn spans_of(trace: &Trace) -> u64 {
     own_stages(trace).count() as u64 + 1
 }
 
-/// What happened on another node is that node's to export.
+/// Returns the stages that ran on this node. Other nodes export their own.
 fn own_stages(trace: &Trace) -> impl Iterator<Item = (usize, &TraceStage)> {
     trace
         .stages
@@ -35,7 +34,7 @@ fn own_stages(trace: &Trace) -> impl Iterator<Item = (usize, &TraceStage)> {
         .filter(|(_, stage)| stage.node.is_none())
 }
 
-/// The body of one request.
+/// Builds the body of an export request.
 pub(super) fn request(resource: &Resource, traces: &[Arc<Trace>]) -> Value {
     let spans: Vec<Value> = traces.iter().flat_map(|trace| spans(trace)).collect();
     json!({
@@ -54,7 +53,8 @@ pub(super) fn request(resource: &Resource, traces: &[Arc<Trace>]) -> Value {
     })
 }
 
-/// How many spans an answer with status 200 refuses all the same, and what it says to that; none where it says nothing.
+/// Parses a 200 response for a partial success. Returns the number of rejected spans and the collector's message, or
+/// `None` if it reports neither.
 pub(super) fn refused(answer: &[u8]) -> Option<(u64, String)> {
     let answer = json::parse(answer).ok()?;
     let partial = answer.get("partialSuccess")?;
@@ -110,7 +110,8 @@ fn spans(trace: &Trace) -> Vec<Value> {
     [root].into_iter().chain(stages).collect()
 }
 
-/// A stage's span id: the request's, moved by the stage's place. It needs to be unlike others in the same trace only.
+/// Derives a stage's span id from the request's span id and the stage's position. It only has to be unique within the
+/// trace.
 fn stage_span(span: &str, place: usize) -> String {
     let number = u64::from_str_radix(span, 16).unwrap_or_default();
     let moved = number ^ (place as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -3,7 +3,7 @@ use environment::Chance;
 
 use axum::http::HeaderMap;
 
-/// The place of a request in a trace.
+/// The span context of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place {
     pub trace: u128,
@@ -16,9 +16,9 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// The place that a caller gave, continued here; a new trace where it gave none that can be read.
+    /// Continues the caller's trace, or starts a new one if the caller sent no valid parent.
     pub fn of(given: Option<Parent>, chance: &dyn Chance) -> Place {
-        // Zero stands for "none" in the format.
+        // An all-zero id is invalid in this format.
         let number = || chance.next_u64().max(1);
         match given {
             Some(parent) => Place {
@@ -36,7 +36,7 @@ impl Place {
         }
     }
 
-    /// For a request that this one makes in its turn.
+    /// Formats the `traceparent` header for an outgoing request.
     pub fn to_header(self) -> String {
         format!(
             "00-{:032x}-{:016x}-{:02x}",
@@ -47,7 +47,7 @@ impl Place {
     }
 }
 
-/// The span of a caller, as the header `traceparent` gives it (W3C Trace Context, section 3.2).
+/// The caller's span, from the `traceparent` header (W3C Trace Context, section 3.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Parent {
     pub trace: u128,
@@ -56,7 +56,7 @@ pub(crate) struct Parent {
 }
 
 impl Parent {
-    /// None where there is none, or none that can be read: the standard says to begin a new trace then.
+    /// Returns `None` if the header is missing, repeated or invalid. The standard then requires a new trace.
     pub fn of(headers: &HeaderMap) -> Option<Parent> {
         let mut given = headers.get_all(TRACEPARENT_HEADER).iter();
         let (only, more) = (given.next()?, given.next());
@@ -77,7 +77,7 @@ impl Parent {
             sound.then(|| u128::from_str_radix(part, 16).ok()).flatten()
         };
         let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
-        // Later versions may add fields; this one has none.
+        // Later versions may add fields, but version 0 has no more.
         let ends = parts.next().is_none() || version > 0;
         let sound = version != 0xff && trace != 0 && span != 0 && ends;
         sound.then_some(Parent {

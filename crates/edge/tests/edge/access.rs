@@ -1,4 +1,4 @@
-//! What the node that was asked refuses by itself, where credentials are required.
+//! Tests of the access checks that the receiving node makes itself when credentials are required.
 
 use client::wire::Code;
 use client::wire::frames::{FromClient, FromServer, Get, Hello, Secret};
@@ -12,7 +12,7 @@ use crate::fake::Fake;
 use crate::framer::{Framer, hello};
 use crate::{Served, limits, serve_with};
 
-/// Whoever shows no credentials is a reader.
+/// Serves a cluster in which anonymous clients have the `reader` role.
 async fn readable(connections_max: u32) -> Served {
     let fake = Fake::leading();
     fake.put_row("accounts", "ada", "1");
@@ -38,7 +38,7 @@ async fn readable(connections_max: u32) -> Served {
     .await
 }
 
-/// The next read finds that all rights have gone.
+/// Makes the node lag, so that the next read catches up and finds all roles revoked.
 fn lag(served: &Served) {
     served.fake.change_with(|state| {
         let mut later = state.catalog.clone();
@@ -73,7 +73,7 @@ async fn a_node_that_catches_up_for_a_read_goes_by_the_rights_that_it_finds() {
     assert!(served.fake.state.lock().bodies.is_empty());
 }
 
-/// Bob has that token, and those roles.
+/// Adds the principal `bob` to the catalog, with the given token and roles.
 fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog {
     let (hash, access) = (Digest(token.hash()), &mut catalog.cluster.access);
     let known = Token {
@@ -92,7 +92,7 @@ fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog 
     catalog
 }
 
-/// Why whoever shows that token gets no row by HTTP, or no answer to its greeting.
+/// Returns the error code, if any, when the token is used for an HTTP row read or a binary protocol handshake.
 async fn refusal(served: &Served, token: &TokenText, is_framed: bool) -> Option<Code> {
     if is_framed {
         let token = Some(Secret(token.reveal()));
@@ -170,6 +170,7 @@ async fn connections_that_do_not_sign_in_take_a_quarter_of_the_places_at_most() 
         signed_in.push(Framer::connect(&served.browser).await);
     }
     let _silent = [served.browser.connect().await, served.browser.connect().await];
-    // Those that stay are told at last that they have said nothing.
+    // This connection is over the limit and is closed at once. The silent ones would eventually receive a timeout error
+    // instead.
     assert_eq!(served.browser.connect().await.read(&mut [0]).await.unwrap(), 0);
 }

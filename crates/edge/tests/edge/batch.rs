@@ -24,7 +24,7 @@ async fn send(served: &Served, headers: &[(&str, &str)], body: &str) -> Answer {
     served.browser.call("POST", BATCH, &headers, body.as_bytes()).await
 }
 
-/// Line, outcome, and code or reply of each answer.
+/// Returns the line number, the outcome, and the error code or reply of each result in the response.
 fn outcomes(answer: &Answer) -> Vec<(u64, String, String)> {
     assert_eq!(answer.status, 200, "{}", answer.text());
     let text = answer.text();
@@ -188,7 +188,7 @@ async fn bodies_of_another_kind_are_refused_where_they_cannot_be_meant() {
     assert_eq!(answer.problem(), (415, "unsupported_media_type".into()));
     assert_eq!(call(BATCH, "Application/X-NDJSON; charset=utf-8").await.status, 200);
     let command = "/v1/apps/ledger/commands/transfer";
-    // A payload may be any bytes, where they are announced as such.
+    // A payload may be arbitrary bytes if the content type declares that.
     assert_eq!(call(command, "application/octet-stream").await.status, 200);
     for target in [
         command,
@@ -272,7 +272,7 @@ async fn without_a_leader_a_batch_is_held_and_then_refused_as_a_whole() {
 #[tokio::test]
 async fn what_was_surely_not_done_is_tried_again_from_there_on() {
     let served = serve_with(Fake::leading(), patient()).await;
-    // Leadership is lost behind the first command, and won again before the next attempt.
+    // Leadership is lost after the first command, and regained before the next attempt.
     served.fake.state.lock().submits.extend([
         Ok(machine::Reply {
             index: machine::Index(11),

@@ -1,4 +1,4 @@
-//! The Kafka port.
+//! Tests of the Kafka port.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! A small HTTP client of the tests' own, so that the server is not judged by code that it shares.
+//! A minimal HTTP client for the tests, so that the server is not tested with code that it shares.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ impl Answer {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {:?}", self.text()))
     }
 
-    /// Status and code of a problem, after a look at the rest of it.
+    /// Checks that the response is a well-formed problem document, and returns its status and code.
     pub fn problem(&self) -> (u16, String) {
         assert_eq!(
             self.headers["content-type"],
@@ -37,7 +37,7 @@ impl Answer {
     }
 }
 
-/// An answer of which only the head has been read.
+/// A response of which only the head has been read.
 pub struct Open {
     pub status: u16,
     pub headers: BTreeMap<String, String>,
@@ -73,7 +73,7 @@ impl Browser {
         answer
     }
 
-    /// `GET` of what the node shows under that host name.
+    /// Sends a `GET` with the given `Host` header.
     pub async fn under(&self, host: &str, target: &str) -> Answer {
         self.ask(host, "GET", target, &[], b"").await.whole().await
     }
@@ -93,7 +93,7 @@ impl Browser {
         }
         head.push_str("\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
-        // A server that refuses early may close before all of it is written.
+        // A server that rejects the request early may close the connection before the whole body is written.
         let _ = stream.write_all(body).await;
         Open::read(stream).await
     }
@@ -148,7 +148,7 @@ impl Open {
         }
     }
 
-    /// The next piece of a body that comes in chunks; none at its end.
+    /// Returns the next chunk of a chunked body, or `None` at the end.
     pub async fn next_chunk(&mut self) -> Option<Vec<u8>> {
         let mut line = String::new();
         self.stream.read_line(&mut line).await.unwrap();
@@ -159,7 +159,7 @@ impl Open {
         (length > 0).then_some(chunk)
     }
 
-    /// The next line that is not empty; none at the end.
+    /// Returns the next non-empty line, or `None` at the end.
     pub async fn record(&mut self) -> Option<String> {
         loop {
             match self.line().await {
@@ -169,7 +169,7 @@ impl Open {
         }
     }
 
-    /// The next line of a body that comes in chunks; none at its end.
+    /// Returns the next line of a chunked body, or `None` at the end.
     pub async fn line(&mut self) -> Option<String> {
         loop {
             if let Some(end) = self.chunk.iter().position(|byte| *byte == b'\n') {

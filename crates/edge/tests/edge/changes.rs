@@ -95,7 +95,7 @@ async fn changes_of_every_kind_are_listed_for_those_who_ask() {
     ];
     assert_eq!(shown, expected, "{all}");
     assert_eq!(all["changes"][2], Value::Null);
-    // The clients of the first release know one kind.
+    // Clients of the first release know only application changes.
     let list = served.browser.get("/v1/changes").await.json();
     assert_eq!(
         (&list["changes"][0]["id"], &list["changes"][1]),
@@ -148,7 +148,7 @@ async fn a_dry_run_says_what_a_plan_would_come_to_and_writes_nothing() {
     assert_eq!(found["forecast"], "blocked");
     let answer = served.browser.post("/v1/changes/dry-run", "{}").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
-    // Whose values would fill the fields by their position.
+    // Arrays are rejected, because serde would fill the fields by position.
     let mut positional = plan.clone();
     positional["rehearse"] = json!([]);
     for body in [positional.to_string(), "[]".to_owned()] {
@@ -229,7 +229,7 @@ async fn a_plan_says_what_it_does_by_itself() {
             }),
         ),
         (json!({"finalize": true}), None),
-        // The cluster refuses what contradicts itself; the edge does not guess.
+        // The edge passes contradictory options on unchanged, and the cluster rejects them.
         (
             json!({"finalize": true, "revert_on_trap": true}),
             Some(safeguards(None, true)),

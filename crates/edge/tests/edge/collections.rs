@@ -1,4 +1,4 @@
-//! Collections of documents where the cluster is not as usual.
+//! Tests of document collections while the cluster is in an unusual state.
 
 use bytes::Bytes;
 use edge::EdgeOptions;

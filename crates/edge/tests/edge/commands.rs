@@ -63,7 +63,7 @@ async fn a_body_may_come_packed_with_gzip() {
         let (status, code) = served.browser.call("POST", TRANSFER, &headers, body).await.problem();
         assert_eq!((status, code.as_str()), problem);
     }
-    // A small body may be a large one.
+    // A small compressed body can expand beyond the limit.
     let bomb = flate(&vec![b' '; COMMAND_BYTES_MAX + 1]);
     let answer = served.browser.call("POST", TRANSFER, &[], &bomb).await;
     assert_eq!(answer.problem(), (413, "too_large".into()));
@@ -154,7 +154,7 @@ async fn a_body_past_its_limit_is_refused_and_the_client_gets_to_know() {
     let fits = format!("\"{}\"", "x".repeat(most - 2));
     let answer = served.browser.post(TRANSFER, &fits).await;
     assert_eq!(answer.status, 200);
-    // Far more than the system's buffers take: many clients see the answer only if they could send it all.
+    // Far more than the socket buffers hold. Many clients read the response only after they have sent the whole body.
     let large = vec![b' '; 16 * most];
     let mut stream = served.browser.connect().await;
     let head = format!("POST {TRANSFER} HTTP/1.1\r\ncontent-length: {}\r\n\r\n", large.len());

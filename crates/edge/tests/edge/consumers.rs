@@ -118,7 +118,7 @@ async fn a_stream_is_read_from_where_a_consumer_stands() {
     let stream = "/v1/streams/ledger.transfers";
     let text = served.browser.get(&format!("{stream}?consumer=audit")).await.text();
     assert_eq!(offsets(text), [7, 8, 9]);
-    // A client of server-sent events that lost its connection goes on behind what it got.
+    // A server-sent events client that lost its connection resumes after the last event that it received.
     let resumed = [("Last-Event-ID", "8")];
     let answer = served
         .browser
@@ -138,7 +138,7 @@ async fn a_place_is_shown_only_once_it_is_known_to_be_fresh() {
     let served = with_events(10).await;
     put(&served, json!({"offset": 7})).await;
     let unconfirmed = || Err(ReadError::Unconfirmed("no leader is known".into()));
-    // Once is waited for; for ever is not.
+    // A single failed confirmation is retried, but not indefinitely.
     served.fake.state.lock().confirmations.push_back(unconfirmed());
     assert_eq!(served.browser.get(AUDIT).await.json()["offset"], 7);
     for _ in 0..1000 {

@@ -1,4 +1,4 @@
-//! The API's description against the API, and the page that shows it.
+//! Tests that the OpenAPI document matches the API, and of the page that displays it.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -12,7 +12,7 @@ use crate::serve;
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| serde_json::from_slice(&edge::openapi()).unwrap());
 
-/// Every operation: its method, path and description.
+/// Returns the method, path and definition of every operation.
 pub fn operations() -> impl Iterator<Item = (&'static str, &'static str, &'static Value)> {
     let paths = DOCUMENT["paths"].as_object().unwrap();
     paths.iter().flat_map(|(path, operations)| {
@@ -23,7 +23,7 @@ pub fn operations() -> impl Iterator<Item = (&'static str, &'static str, &'stati
     })
 }
 
-/// Codes of the problems that an operation says it may answer with, by status.
+/// Returns the status and code of each problem that an operation documents.
 fn codes(operation: &Value) -> BTreeSet<(String, String)> {
     let mut codes = BTreeSet::new();
     for (status, response) in operation["responses"].as_object().unwrap() {
@@ -41,9 +41,9 @@ fn matches(template: &str, path: &str) -> bool {
     template.len() == path.len() && parts.all(|(template, part)| template.starts_with('{') || template == part)
 }
 
-/// Every problem that any test meets must be one that its operation names.
+/// Asserts that a problem response is documented for its operation. It is called for the responses of all tests.
 pub fn check_documented(method: &str, target: &str, answer: &Answer) {
-    // Whatever is no operation is answered before one.
+    // A 405 is returned before any operation is selected.
     if answer.status == 405 {
         return;
     }
@@ -57,7 +57,7 @@ pub fn check_documented(method: &str, target: &str, answer: &Answer) {
     let json = answer.json();
     assert_eq!(json["type"], format!("/v1/errors/{}", json["code"].as_str().unwrap()));
     let path = target.split('?').next().unwrap();
-    // The path with the fewest variable parts is the one that is routed.
+    // The router selects the template with the fewest parameters.
     let found = operations()
         .filter(|(known, template, _)| known.eq_ignore_ascii_case(method) && matches(template, path))
         .min_by_key(|(_, template, _)| template.matches('{').count());
@@ -88,7 +88,7 @@ fn every_code_in_the_description_is_in_the_table_with_its_status() {
     let listed = DOCUMENT["components"]["schemas"]["Code"]["enum"].as_array().unwrap();
     let all: Vec<&str> = Code::ALL.iter().map(|code| code.name()).collect();
     assert_eq!(listed, &all.iter().map(|name| json!(name)).collect::<Vec<_>>());
-    // Of frames, of paths that are none, and never sent: no operation has them.
+    // No operation has these codes: they belong to the binary protocol or to unrouted requests, or are never sent.
     let elsewhere = [
         Code::Unrecognised,
         Code::VersionUnsupported,
@@ -174,7 +174,7 @@ fn references(value: &Value, visit: &mut impl FnMut(&str)) {
     }
 }
 
-/// What is described is there: with each method the path takes, and with no other.
+/// Each documented path supports exactly its documented methods.
 #[tokio::test]
 async fn described_operations_are_answered_and_no_others() {
     let served = serve(Fake::leading()).await;
@@ -189,7 +189,7 @@ async fn described_operations_are_answered_and_no_others() {
             .collect::<Vec<_>>()
             .join("/");
         for method in ["get", "put", "post", "delete", "patch"] {
-            // A feed does not end, and its head says enough.
+            // Read only the head, because a feed never ends.
             let answer = served.browser.open(&method.to_uppercase(), &target, &[], b"").await;
             assert_ne!((method, answer.status), ("get", 500), "{path}");
             assert_eq!(

@@ -1,4 +1,4 @@
-//! A cluster as the edge sees one, with answers that a test decides.
+//! A fake cluster behind the edge, whose responses the tests control.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -25,9 +25,9 @@ const COPY: CopyId = CopyId(0xc0);
 pub struct Fake {
     pub state: Mutex<State>,
     changed: Notify,
-    /// Commands named `wait` take a permit of it before they are answered.
+    /// Commands named `wait` acquire a permit before they complete.
     pub gate: Semaphore,
-    /// The leader, where this node can pass requests on to it over a connection between nodes.
+    /// The leader, if this node can forward requests to it over a peer connection.
     pub connected: Mutex<Option<Arc<Fake>>>,
 }
 
@@ -40,32 +40,32 @@ pub struct State {
     pub readiness: Result<(), String>,
     /// See [`Status::log_ahead_ms`].
     pub log_ahead_ms: u64,
-    /// Nobody confirms reads.
+    /// Whether the node is partitioned, so that read confirmations block.
     pub cut_off: bool,
-    /// What the leader has committed beyond what this node knows of.
+    /// The number of entries that the leader has committed and this node does not know of.
     pub beyond: u64,
     pub catalog: Catalog,
     /// The catalog once this node has caught up.
     pub caught_up: Option<Catalog>,
-    /// Answers for the next submits, before the usual ones.
+    /// Scripted results for the next submits, used before the default behavior.
     pub submits: VecDeque<Result<Reply, SubmitError>>,
-    /// Answers for the next proposals, before the usual ones.
+    /// Scripted results for the next proposals, used before the default behavior.
     pub decisions: VecDeque<Result<Decision, SubmitError>>,
-    /// Answers for the next reads, before the usual ones.
+    /// Scripted results for the next reads, used before the default behavior.
     pub reads: VecDeque<Result<ReadAnswer, ReadError>>,
     pub requests: Vec<Request>,
     pub bodies: Vec<Body>,
     pub consistencies: Vec<Consistency>,
-    /// The highest index that somebody has waited for.
+    /// The highest index that a caller has waited for.
     pub awaited: Index,
     pub rows: BTreeMap<String, BTreeMap<Bytes, Bytes>>,
     pub streams: BTreeMap<String, Vec<Event>>,
-    /// Where all streams begin.
+    /// The start offset of every stream.
     pub start: Offset,
     pub consumers: Arc<Consumers>,
-    /// Whether somebody copies the log.
+    /// Whether a copy of the log is in progress.
     pub copying: bool,
-    /// Answers for the next questions whether what is shown is fresh, before the usual ones.
+    /// Scripted results for the next freshness checks, used before the default behavior.
     pub confirmations: VecDeque<Result<Index, ReadError>>,
 }
 
@@ -151,7 +151,7 @@ pub fn change(stage: Stage) -> Change {
 }
 
 impl Fake {
-    /// A cluster in which this node leads.
+    /// Creates a cluster in which this node is the leader.
     pub fn leading() -> Arc<Fake> {
         Arc::new(Fake {
             state: Mutex::new(State {
@@ -185,7 +185,7 @@ impl Fake {
         })
     }
 
-    /// A cluster in which another does, or nobody.
+    /// Creates a cluster with the given leader, or without a leader.
     pub fn following(leader: Option<NodeId>) -> Arc<Fake> {
         let fake = Fake::leading();
         fake.state.lock().leader = leader;
@@ -239,12 +239,12 @@ impl Fake {
         }
     }
 
-    /// Ends when so many requests have come in.
+    /// Waits until `count` requests have arrived.
     pub async fn seen(&self, count: usize) {
         self.until(|state| state.requests.len() >= count).await;
     }
 
-    /// Ends when somebody waits for that index to be applied.
+    /// Waits until a caller is waiting for `index` to be applied.
     pub async fn waits_for(&self, index: Index) {
         self.until(|state| state.awaited >= index).await;
     }
@@ -442,7 +442,7 @@ impl Commands for Fake {
                 Err(error) => refused = Some(error.clone()),
             }
             Box::pin(async move {
-                // It is applied, and its answer still on the way.
+                // The command has been applied, but its reply is delayed.
                 if waits && answer.is_ok() {
                     self.gate.acquire().await.unwrap().forget();
                 }
@@ -529,7 +529,7 @@ impl Reads for Fake {
 
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
         Box::pin(async move {
-            // A node that is cut off asks, and nobody answers.
+            // A partitioned node gets no response to its confirmation request.
             self.until(|state| !state.cut_off).await;
             let state = self.state.lock();
             Ok(Index(state.applied.0 + state.beyond))
@@ -550,7 +550,7 @@ impl Reads for Fake {
 }
 
 impl Streams for Fake {
-    /// In another version an event's value is that version's number.
+    /// Simulates a downcast by replacing the event's value with the version number.
     fn events(
         &self,
         stream: String,
@@ -738,7 +738,7 @@ impl Disks for Fake {
             if file != "snapshot" || index != self.state.lock().applied {
                 return Err(ReadError::UnknownSnapshot(format!("no {file:?} as of {index}")));
             }
-            // Pieces of three bytes.
+            // Each chunk has three bytes.
             let whole = Bytes::from_static(b"all of it").slice(..8);
             let from = usize::try_from(from).unwrap_or(usize::MAX).min(whole.len());
             Ok(whole.slice(from..(from + 3).min(whole.len())))

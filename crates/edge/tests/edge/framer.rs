@@ -1,4 +1,4 @@
-//! The other end of the framed protocol, with nothing in it that could hide what the server does.
+//! A raw client for the binary protocol, with no logic that could hide the server's behavior.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ pub fn claimed(command: &str, sequence: u64) -> Submit {
 }
 
 impl Framer {
-    /// Sends the magic and a Hello; gives the server's first frame.
+    /// Sends the magic number and a `Hello`, and returns the server's first frame.
     pub async fn greet(browser: &Browser, hello: Hello) -> (Framer, FromServer) {
         let mut framer = Framer {
             stream: browser.connect().await,
@@ -75,7 +75,7 @@ impl Framer {
         self.stream.write_all(&out).await.unwrap();
     }
 
-    /// The next answer; none when the server has closed the connection.
+    /// Returns the next frame, or `None` if the server has closed the connection.
     pub async fn next(&mut self) -> Option<(u64, FromServer)> {
         loop {
             if let Some(frame) = decode(&mut self.input).unwrap() {
@@ -95,7 +95,7 @@ impl Framer {
         answer
     }
 
-    /// So many answers, by correlation id.
+    /// Reads `count` responses, and returns them by correlation id.
     pub async fn collect(&mut self, count: usize) -> BTreeMap<u64, FromServer> {
         let mut answers = BTreeMap::new();
         while answers.len() < count {

@@ -132,7 +132,7 @@ async fn thousands_are_in_flight_at_once_and_answered_in_any_order() {
         .collect();
     framer.send(&wait).await;
     served.fake.seen(count as usize).await;
-    // One that comes last overtakes them all.
+    // A later request overtakes all the blocked ones.
     let first = framer.ask(9999, FromClient::Submit(submit("transfer", "{}"))).await;
     assert!(matches!(first, FromServer::Reply(_)));
     served.fake.gate.add_permits(count as usize);
@@ -161,7 +161,7 @@ async fn a_connection_has_no_more_in_flight_than_it_may() {
         .collect();
     framer.send(&wait).await;
     served.fake.seen(3).await;
-    // Another connection is served meanwhile, so the first had every chance to be read further.
+    // Serving another connection gives the server time to read more from the first, if it were going to.
     let (mut other, _) = Framer::connect(&served.browser).await;
     other.ask(1, FromClient::Submit(submit("transfer", "{}"))).await;
     assert_eq!(served.fake.state.lock().requests.len(), 4);
@@ -304,7 +304,7 @@ async fn frames_of_garbage_end_the_connection_with_a_reason_after_the_answers() 
         assert_eq!((correlation, code_of(&answer)), (0, Code::Malformed), "{garbage:?}");
         assert_eq!(framer.next().await, None);
     }
-    // A request before the Hello.
+    // A second `Hello` is rejected, but does not close the connection.
     let (mut framer, _) = Framer::connect(&served.browser).await;
     let again = framer.ask(1, FromClient::Hello(hello())).await;
     assert_eq!(code_of(&again), Code::Malformed);

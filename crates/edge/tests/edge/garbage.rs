@@ -11,7 +11,7 @@ async fn say(served: &Served, bytes: &[u8]) -> String {
     let mut stream = served.browser.connect().await;
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
-    // The system may report the bytes that were never read as a reset, after the answer.
+    // After the response, unread request bytes may cause a connection reset.
     let _ = stream.read_to_end(&mut answer).await;
     String::from_utf8_lossy(&answer).into_owned()
 }

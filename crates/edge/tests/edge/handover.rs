@@ -1,4 +1,4 @@
-//! A cluster from which another one has taken over.
+//! Tests of a cluster from which another cluster has taken over.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ fn set(fake: &Arc<Fake>, serving: Serving) {
     fake.change_with(|state| state.catalog.cluster.service.serving = serving);
 }
 
-/// An old cluster that has handed over to a new one.
+/// Returns an old cluster, and the new one to which it has handed over.
 async fn both() -> (Served, Served) {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
     new.fake.put_row("accounts", "ada", "1");
@@ -53,7 +53,7 @@ async fn requests_go_on_to_the_cluster_that_has_taken_over() {
     let own = old.browser.call("GET", row, &[("seachange-here", "1")], b"").await;
     assert_eq!(own.problem().1, "row_not_found", "it has none itself");
 
-    // Two that take each other for the one that serves.
+    // Each cluster now considers the other its successor.
     let (fence, index) = (fence(&old), Index(10));
     set(&new.fake, Serving::HandedOver { fence, index });
     for passed in [0, PASSED_MAX] {

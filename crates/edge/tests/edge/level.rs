@@ -1,4 +1,4 @@
-//! The level over HTTP, where a member has another binary.
+//! Tests of the level routes when members run different binaries.
 
 use machine::{Body, Decision, Index, Level, Node};
 use serde_json::json;
@@ -7,7 +7,7 @@ use crate::browser::Answer;
 use crate::fake::{Fake, ME, OTHER, node};
 use crate::{Served, serve};
 
-/// A node that knows level 2, and the other voter levels up to `other`.
+/// Serves a node that supports level 2, in a cluster whose other voter supports levels up to `other`.
 async fn serve_knowing(other: u16) -> Served {
     let served = serve(Fake::leading()).await;
     let knows = |name: &str, level: u16| Node {

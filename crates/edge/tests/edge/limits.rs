@@ -1,4 +1,4 @@
-//! What the world may ask of a node at once: just at each limit, and just past it.
+//! Tests of the request and connection limits, at each limit and just above it.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn a_head_may_have_so_many_bytes() {
         let _ = stream.write_all(head(bytes).as_bytes()).await;
         Open::read(stream).await.status
     };
-    // The parser looks once its buffer is full, and the buffer holds one byte less than the limit.
+    // The parser checks the size when its buffer is full, and the buffer holds one byte less than the limit.
     assert_eq!(ask(HEAD_BYTES_MAX - 1).await, 200);
     assert_eq!(ask(HEAD_BYTES_MAX + 1).await, 431);
 }
@@ -136,7 +136,7 @@ async fn health_checks_and_operators_are_answered_beside_any_number_of_connectio
         .lines()
         .find_map(|line| line.strip_prefix("seachange_connections_late_total "));
     assert!(late.unwrap().parse::<u32>().unwrap() > WAITING_MAX, "{page}");
-    // All others are told.
+    // All other requests are rejected as overloaded.
     let answer = served.browser.get("/v1/apps/ledger/tables").await;
     assert_eq!(answer.problem(), (503, "overloaded".into()));
     let mut framer = served.browser.connect().await;
@@ -157,7 +157,7 @@ async fn a_client_may_take_nothing_for_its_time() {
         ..limits()
     })
     .await;
-    // More than all buffers on the way hold.
+    // More data than all the buffers between the server and the client can hold.
     let value: &'static [u8] = Vec::leak(vec![b' '; 200_000]);
     for _ in 0..200 {
         served.fake.emit("ledger.transfers", value);
@@ -178,7 +178,7 @@ async fn a_request_has_its_time() {
         ..limits()
     })
     .await;
-    // Nobody lets it go on; whether it is applied later cannot be known.
+    // The command is never released, so its outcome is unknown.
     let answer = served.browser.post("/v1/apps/ledger/commands/wait", "{}").await;
     assert_eq!(answer.status, 504, "{}", answer.text());
 }
@@ -200,7 +200,7 @@ async fn a_connection_may_be_idle_for_its_time() {
     assert_eq!(framer.next().await, None);
 }
 
-/// The client's crate knows nothing of the machine's, and says the same.
+/// The client crate does not depend on the machine crate, so it has its own copies of these limits.
 #[test]
 fn both_ends_know_the_same_limits() {
     assert_eq!(wire::limits::COMMAND_BYTES_MAX, machine::limits::COMMAND_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! The edge over real sockets, in front of a cluster whose answers the tests decide.
+//! Tests of the edge over real sockets, in front of a fake cluster whose responses the tests control.
 
 mod access;
 mod audit;
@@ -41,7 +41,7 @@ use environment::Environment;
 use browser::Browser;
 use fake::{Fake, ME};
 
-/// An edge that serves, and a browser that knows where.
+/// A running edge, and an HTTP client for its address.
 struct Served {
     edge: EdgeHandle,
     browser: Browser,
@@ -49,7 +49,7 @@ struct Served {
     environment: Environment,
 }
 
-/// Limits under which nothing in these tests waits for long.
+/// Returns limits with short timeouts, so that no test waits long.
 fn limits() -> Limits {
     Limits {
         hold_max: Duration::from_millis(300),

@@ -1,4 +1,4 @@
-//! What the edge counts, the ways of commands, and what arrives at a collector.
+//! Tests of the edge's metrics, command traces, and export to a collector.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,8 @@ const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
 const ASK: (&str, &str) = ("Seachange-Trace", "1");
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-/// No command is slow, and none is picked by chance. Every entry comes through all its stages when it is asked about.
+/// Returns options under which no command is slow or sampled. Every entry reports the current time for all of its
+/// stages.
 fn options(environment: &Environment) -> EdgeOptions {
     let clock = environment.clock.clone();
     let times = move |index: Index| match index {
@@ -229,7 +230,7 @@ async fn requests_connections_and_bytes_are_counted() {
     assert!(sent.unwrap().parse::<u64>().unwrap() > 500, "{page}");
 }
 
-/// A small collector: it takes one request at a time, and gives its path and JSON.
+/// A minimal collector that accepts one request at a time, and returns its path and JSON body.
 struct Collector {
     listener: Box<dyn environment::Listener>,
 }
@@ -353,7 +354,7 @@ async fn a_collector_that_takes_nothing_harms_nobody() {
     collector.next("503 Service Unavailable").await;
     drop(collector);
     assert_eq!(served.browser.call("POST", TRANSFER, &traced, b"{}").await.status, 200);
-    // The first request's eight spans are given up when its answer has come, the second's when nobody listens.
+    // The first request's eight spans are dropped after the 503, and the second's because the collector is gone.
     let dropped = async {
         while !served
             .browser

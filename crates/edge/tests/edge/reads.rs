@@ -186,7 +186,7 @@ async fn a_node_says_whether_it_is_ready_and_why_not() {
     assert_eq!(served.browser.open("HEAD", "/readyz", &[], b"").await.status, 200);
     served.fake.change_with(|state| state.committed = Index(20_000));
     check("19990 entries behind").await;
-    // One that has just been rebuilt knows nothing of what it lacks; the leader does.
+    // A node that was just rebuilt does not know how far behind it is, but the leader does.
     served
         .fake
         .change_with(|state| (state.committed, state.beyond) = (Index(10), 120_704));
@@ -209,7 +209,7 @@ async fn a_node_says_whether_it_is_ready_and_why_not() {
 #[tokio::test]
 async fn a_node_that_is_about_to_stop_is_not_ready_and_answers_all_the_same() {
     let served = serve(Fake::leading()).await;
-    // Without the browser's `connection: close`, to which any server says the same.
+    // Use a keep-alive request. The test client sends `connection: close`, which any server would echo.
     let kept = async || {
         let mut stream = served.browser.connect().await;
         let request = b"GET /v1/status HTTP/1.1\r\nhost: localhost\r\n\r\n";
@@ -252,7 +252,7 @@ async fn pages_follow_each_other_without_gap_or_double_whatever_the_keys() {
                 let rows: client::wire::Rows = serde_json::from_value(json).unwrap();
                 found.extend(rows.rows.iter().map(|row| row.key.to_vec()));
                 assert_eq!(rows.more, rows.next.is_some());
-                // What is written between two pages moves neither.
+                // A write between two pages does not shift either page.
                 served.fake.put_row("accounts", "\0\0between", "2");
                 served
                     .fake
@@ -285,7 +285,7 @@ async fn pages_follow_each_other_without_gap_or_double_whatever_the_keys() {
         let answer = served.browser.get(&format!("{target}{parameters}")).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
     }
-    // Each of the keys can be asked for by itself.
+    // Each of the keys can also be read individually.
     for (escaped, key) in [("%00", "AA=="), ("a%FF", "Yf8="), ("%FF%FF", "//8=")] {
         let row = served.browser.get(&format!("{target}/{escaped}")).await.json();
         assert!(row["key_base64"] == key || row["key"] == "\0", "{row}");

@@ -1,4 +1,5 @@
-//! The project's own client against this edge: both halves of the wire, and the way from a follower to the leader.
+//! Tests of the Rust client against the edge: both sides of the wire protocol, and redirection from a follower to the
+//! leader.
 
 use client::wire::{Code, CommandOutcome, RowsParameters};
 use client::{Admin, Client, Options};
@@ -38,7 +39,7 @@ async fn the_client_finds_the_leader_and_keeps_its_claim() {
     sequences.sort_unstable();
     assert_eq!(sequences, (1..=500).collect::<Vec<_>>());
 
-    // An outcome that the leader lost is asked for again under the same claim.
+    // A command with an unknown outcome is retried with the same idempotency key.
     let lost = SubmitError::OutcomeUnknown("leadership was lost".into());
     leader.fake.state.lock().submits.push_back(Err(lost));
     let traced = client.submit_traced("ledger", "transfer", 1, "{}").await;
@@ -49,7 +50,7 @@ async fn the_client_finds_the_leader_and_keeps_its_claim() {
         requests[501].claim.unwrap().sequence
     );
 
-    // The leader steps down in favour of the node that the client came from.
+    // Leadership moves to the node that the client first connected to.
     let address = follower.edge.address().to_string();
     leader.fake.change_with(|state| {
         state.leader = Some(OTHER);

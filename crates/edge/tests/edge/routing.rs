@@ -11,7 +11,7 @@ use crate::{Served, limits, serve, serve_with};
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
 const CLAIM: [(&str, &str); 2] = [("Seachange-Session", "7"), ("Seachange-Sequence", "1")];
 
-/// Limits for tests in which something happens while a request is held.
+/// Returns options with a long hold time, for tests that act while a request is held.
 pub fn patient() -> EdgeOptions {
     EdgeOptions {
         limits: Limits {
@@ -22,7 +22,7 @@ pub fn patient() -> EdgeOptions {
     }
 }
 
-/// A follower and the leader that it knows.
+/// Returns a follower and its leader.
 pub async fn pair() -> (Served, Served) {
     let leader = serve(Fake::leading()).await;
     let follower = serve_with(Fake::following(Some(OTHER)), patient()).await;
@@ -76,7 +76,7 @@ async fn from_level_2_on_writes_go_to_the_leader_over_the_connection_between_the
     let follower = serve(Fake::following(Some(OTHER))).await;
     follower.fake.change_with(|state| {
         state.catalog.cluster.level = Level(2);
-        // Nobody serves HTTP there.
+        // No HTTP server listens at this address.
         state
             .catalog
             .cluster
@@ -90,7 +90,7 @@ async fn from_level_2_on_writes_go_to_the_leader_over_the_connection_between_the
     assert_eq!(answer.json(), json!({"index": 11, "outcome": "applied", "reply": [1]}));
     let session = follower.browser.post("/v1/sessions", "").await;
     assert_eq!(session.json(), json!({"session": 12}));
-    // The leader tells of its part there too.
+    // The leader also reports its stage times over the peer connection.
     let traced = follower
         .browser
         .call("POST", TRANSFER, &[("Seachange-Trace", "1")], b"[1]")
@@ -126,7 +126,7 @@ async fn from_level_2_on_writes_go_to_the_leader_over_the_connection_between_the
     leader.state.lock().decisions.push_back(Ok(refusal));
     let refused = follower.browser.post("/v1/changes/8/finalize", "").await;
     assert_eq!(refused.problem(), (404, "unknown_change".into()));
-    // What this node shows of a module may be gone at the leader, which gets it from its first piece on.
+    // The leader may have deleted a module that this node still lists, so the upload starts from the first chunk.
     let bytes = vec![7; 300 << 10];
     let digest = machine::Digest::of(&bytes);
     let shown = Module {
@@ -144,7 +144,7 @@ async fn from_level_2_on_writes_go_to_the_leader_over_the_connection_between_the
     assert_eq!(stored.status, 200, "{}", stored.text());
     let here = leader.state.lock().catalog.modules[&digest].bytes_here;
     assert_eq!(here, bytes.len() as u64);
-    // A node that is parked cannot tell what came of a decision, and has the leader answer as a whole.
+    // A parked node cannot report the result of a decision, so it forwards the whole HTTP request to the leader.
     follower
         .fake
         .change_with(|state| state.parked = Some("it lacks a module".into()));
@@ -160,7 +160,7 @@ async fn after_a_decision_of_the_leader_this_node_shows_it() {
     let plan = json!({"manifest": {"application": "ledger", "version": 2}, "code": {"native": true}}).to_string();
     let planned = follower.browser.post("/v1/changes", &plan);
     let applies = async {
-        // The follower has applied 10, and the leader decides at 11.
+        // The follower has applied index 10, and the leader commits the plan at index 11.
         follower.fake.waits_for(Index(11)).await;
         follower.fake.change_with(|state| state.applied = Index(11));
     };
@@ -285,7 +285,7 @@ async fn an_answer_that_the_leader_lost_is_repeated_only_for_a_claim() {
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
-/// Its process is stopped, or its cable cut: the connection stays, and nothing comes.
+/// A suspended or partitioned leader keeps its connection open, but never responds.
 #[tokio::test]
 async fn a_leader_that_hangs_is_not_waited_for_once_there_is_another() {
     for (claim, status, code) in [(&CLAIM[..], 200, None), (&[], 504, Some("outcome_unknown"))] {

@@ -166,7 +166,7 @@ async fn a_browser_that_connects_again_after_the_end_is_told_that_it_was_the_end
     assert_eq!(again("?limit=3&follow=true", "2").await, (204, 0));
     assert_eq!(again("?from=1&limit=3&follow=true", "2").await, (200, 1));
     assert_eq!(again("?from=1&limit=3&follow=true", "3").await, (204, 0));
-    // Programs page through a stream in that way.
+    // Other clients use `Last-Event-ID` to page through a stream.
     let answer = served
         .browser
         .call("GET", &format!("{STREAM}?limit=2"), &[("Last-Event-ID", "1")], b"")
@@ -176,7 +176,7 @@ async fn a_browser_that_connects_again_after_the_end_is_told_that_it_was_the_end
 
 const BATCHES: (&str, &str) = ("Accept", "application/vnd.seachange.record-batches");
 
-/// The events of batches, and how many batches were empty.
+/// Decodes record batches, and returns their events and the number of empty batches.
 fn unpacked(mut bytes: Bytes) -> (Vec<Event>, usize) {
     let (mut events, mut empty) = (Vec::new(), 0);
     while !bytes.is_empty() {
@@ -276,7 +276,7 @@ async fn a_stream_that_is_trimmed_says_so_and_where_it_begins() {
     let answer = served.browser.get(&format!("{STREAM}?from=5")).await;
     assert_eq!(answer.problem(), (410, "events_trimmed".into()));
     assert_eq!(answer.json()["first_offset"], 6);
-    // Without an offset it is read from the first event that is there.
+    // Without an offset, the read starts at the first available event.
     let answer = served.browser.get(STREAM).await;
     assert_eq!(offsets(&answer.text()), [6, 7, 8, 9]);
     assert_eq!(answer.headers["seachange-stream-start"], "6");
@@ -317,7 +317,7 @@ async fn a_follower_that_was_overtaken_by_trimming_is_cut_off_not_misled() {
         .open("GET", &format!("{STREAM}?follow=true"), &[], b"")
         .await;
     assert_eq!(offsets(&open.record().await.unwrap()), [0]);
-    // Event 1 comes and goes before it is read; the next request gets to know why.
+    // Event 1 is emitted and trimmed before it is read. The reader's next request receives the error.
     served.fake.change_with(|state| {
         let event = state.streams["ledger.transfers"][0].clone();
         let events = state.streams.get_mut("ledger.transfers").unwrap();
@@ -379,7 +379,7 @@ async fn events_come_in_the_version_that_is_asked_for_or_that_the_consumer_is_pi
         usage["consumers"],
         json!([{"stream": "ledger.transfers", "name": "audit", "event_version": 1, "pinned": true, "last_ms": 5}])
     );
-    // Batches lie as they were emitted.
+    // Record batches are sent as stored, so they cannot be downcast.
     let accept = [("accept", "application/vnd.seachange.record-batches")];
     let answer = served
         .browser

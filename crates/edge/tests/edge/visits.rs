@@ -1,4 +1,4 @@
-//! What a page that a developer visits may ask of a node on the developer's machine.
+//! Tests that a web page in a developer's browser cannot use a node on the developer's machine.
 
 use crate::fake::Fake;
 use crate::serve;

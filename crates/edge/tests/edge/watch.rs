@@ -42,7 +42,7 @@ async fn a_watcher_sees_how_things_are_and_then_what_changes() {
         "one that has ended is no news"
     );
 
-    // Entries alone are no news; the switch is, of the change and of the application.
+    // New entries alone produce no record. The switch produces one for the change and one for the application.
     served.fake.change_with(|state| state.applied = Index(11));
     served.fake.change_with(|state| {
         state.applied = Index(12);

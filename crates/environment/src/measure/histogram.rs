@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Bounds of durations, in nanoseconds: 1 µs to 100 s.
+/// Bucket bounds for durations, in nanoseconds, from 1 µs to 100 s.
 const SHORT_DURATIONS: &[u64] = &[
     1_000,
     2_500,
@@ -29,46 +29,47 @@ const SHORT_DURATIONS: &[u64] = &[
     50_000_000_000,
     100_000_000_000,
 ];
-/// Those from 10 µs on: nothing that waits for a disk, a thread or the network takes less.
+/// Bucket bounds from 10 µs upward. Any wait for a disk, a thread or the network takes at least that long.
 const DURATIONS: &[u64] = SHORT_DURATIONS.split_at(3).1;
 
-/// Bounds of counts: powers of two, and of four where they are many; and of bytes: of four from 256 on.
+/// Bucket bounds for counts (powers of two, then powers of four above 1024) and for sizes in bytes (powers of four from
+/// 256).
 const COUNTS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096, 16_384, 65_536];
 const BYTES: &[u64] = &[
     256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304, 16_777_216,
 ];
 
-/// How often values were seen, by how large they were.
+/// A histogram with fixed buckets.
 #[derive(Debug)]
 pub struct Histogram {
     bounds: &'static [u64],
-    /// What one of the page's units is in ours.
+    /// Number of recorded units per exported unit, such as nanoseconds per second.
     scale: u64,
-    /// One for each bound, and one for what lies beyond the last.
+    /// One bucket for each bound, plus an overflow bucket.
     buckets: Box<[AtomicU64]>,
     sum: AtomicU64,
 }
 
 impl Histogram {
-    /// Of durations, shown in seconds.
+    /// Creates a histogram of durations, exported in seconds.
     #[must_use]
     pub fn seconds() -> Histogram {
         Histogram::over(DURATIONS, 1_000_000_000)
     }
 
-    /// Of durations that may be as short as a few instructions, shown in seconds.
+    /// Creates a histogram of durations with buckets down to 1 µs, exported in seconds.
     #[must_use]
     pub fn short_seconds() -> Histogram {
         Histogram::over(SHORT_DURATIONS, 1_000_000_000)
     }
 
-    /// Of numbers of things.
+    /// Creates a histogram of counts.
     #[must_use]
     pub fn counts() -> Histogram {
         Histogram::over(COUNTS, 1)
     }
 
-    /// Of sizes in bytes.
+    /// Creates a histogram of sizes in bytes.
     #[must_use]
     pub fn bytes() -> Histogram {
         Histogram::over(BYTES, 1)
@@ -83,19 +84,19 @@ impl Histogram {
         }
     }
 
-    /// Notes a duration.
+    /// Records a duration.
     pub fn time(&self, took: Duration) {
         self.note(nanoseconds(took), 1);
     }
 
-    /// Notes that `count` things took `took` together, each as long as the others.
+    /// Records `count` observations of equal duration that add up to `took`.
     pub fn time_each(&self, took: Duration, count: u64) {
         if let Some(each) = nanoseconds(took).checked_div(count) {
             self.note(each, count);
         }
     }
 
-    /// Notes a count or a size.
+    /// Records a count or a size.
     pub fn size(&self, size: usize) {
         self.note(size as u64, 1);
     }
@@ -106,19 +107,20 @@ impl Histogram {
         self.sum.fetch_add(value.saturating_mul(count), Ordering::Relaxed);
     }
 
-    /// All durations together.
+    /// Returns the sum of all recorded durations.
     #[must_use]
     pub fn total(&self) -> Duration {
         Duration::from_nanos(self.sum.load(Ordering::Relaxed))
     }
 
-    /// How many values were noted.
+    /// Returns the number of recorded values.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum()
     }
 
-    /// The upper bounds, in the page's unit, each with how many values lay at or below it; the last is infinite.
+    /// Returns each bucket's inclusive upper bound, in the exported unit, with its cumulative count. The last bound is
+    /// infinite.
     pub(super) fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
         let bounds = self.bounds.iter().map(|bound| *bound as f64 / self.scale as f64);
         let counts = self.buckets.iter().scan(0, |total, bucket| {
@@ -128,7 +130,7 @@ impl Histogram {
         bounds.chain([f64::INFINITY]).zip(counts)
     }
 
-    /// The sum of all values, in the page's unit.
+    /// Returns the sum of all values, in the exported unit.
     pub(super) fn sum(&self) -> f64 {
         self.sum.load(Ordering::Relaxed) as f64 / self.scale as f64
     }

@@ -1,7 +1,7 @@
-//! What a node counts and times of itself, and the page in Prometheus' text format that shows it.
+//! Metric types, and their output in the Prometheus text format.
 //!
-//! Everything here is atomics: to count or to time costs a few nanoseconds, takes no lock and allocates nothing, so it may
-//! stand on the way of every command. All cost is with whoever asks for the page.
+//! Metrics are atomics. Recording a value takes a few nanoseconds, with no lock or allocation, so it is cheap enough to
+//! do for every command. The cost of formatting is paid when the metrics are scraped.
 
 mod histogram;
 mod page;
@@ -13,45 +13,45 @@ pub use histogram::Histogram;
 pub use page::{Number, Page, Samples};
 pub use rarely::Rarely;
 
-/// Something that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// One more.
+    /// Increments the counter by one.
     pub fn increment(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Increments the counter by `count`.
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// So many so far.
+    /// Returns the current count.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Something that rises and falls.
+/// A metric whose value can increase and decrease.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicU64);
 
 impl Gauge {
-    /// Where it stands now.
+    /// Sets the current value.
     pub fn set(&self, value: u64) {
         self.0.store(value, Ordering::Relaxed);
     }
 
-    /// Where it was last said to stand.
+    /// Returns the current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Counts so many more for as long as the guard lives.
+    /// Adds `count` to the gauge until the returned guard is dropped.
     #[must_use = "it counts only for as long as it lives"]
     pub fn hold(&self, count: u64) -> Held<'_> {
         self.0.fetch_add(count, Ordering::Relaxed);
@@ -59,7 +59,7 @@ impl Gauge {
     }
 }
 
-/// Some more in a [`Gauge`].
+/// A guard that adds to a [`Gauge`] until it is dropped.
 #[derive(Debug)]
 pub struct Held<'a> {
     gauge: &'a Gauge,

@@ -3,10 +3,11 @@ use std::fmt::{self, Write};
 
 use super::Histogram;
 
-/// A page in Prometheus' text format, version 0.0.4 (<https://prometheus.io/docs/instrumenting/exposition_formats/>).
+/// A metrics page in the Prometheus text format, version 0.0.4
+/// (<https://prometheus.io/docs/instrumenting/exposition_formats/>).
 ///
-/// Each part of a node writes its own families into it, in any order; a family that is there without a sample still shows
-/// what it is.
+/// Each component of a node adds its own metric families, in any order. A family without samples still has its `HELP`
+/// and `TYPE` lines.
 #[derive(Debug, Default)]
 pub struct Page {
     families: BTreeMap<&'static str, Family>,
@@ -22,9 +23,9 @@ struct Family {
 /// A sample's value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Number {
-    /// Shown exactly.
+    /// An integer, which is formatted exactly.
     Whole(u64),
-    /// Shown as short as it can be read back.
+    /// A floating-point number, which is formatted in the shortest form that round-trips.
     Real(f64),
 }
 
@@ -63,17 +64,17 @@ impl fmt::Display for Number {
 }
 
 impl Page {
-    /// A family of values that only grow; its name ends in `_total`.
+    /// Adds a counter family. Its name must end in `_total`.
     pub fn counter(&mut self, name: &'static str, help: &'static str) -> Samples<'_> {
         self.family(name, "counter", help)
     }
 
-    /// A family of values that rise and fall.
+    /// Adds a gauge family.
     pub fn gauge(&mut self, name: &'static str, help: &'static str) -> Samples<'_> {
         self.family(name, "gauge", help)
     }
 
-    /// A family of histograms.
+    /// Adds a histogram family.
     pub fn histogram(&mut self, name: &'static str, help: &'static str) -> Samples<'_> {
         self.family(name, "histogram", help)
     }
@@ -87,7 +88,7 @@ impl Page {
         Samples { name, family }
     }
 
-    /// The text.
+    /// Renders the page.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
@@ -99,24 +100,24 @@ impl Page {
     }
 }
 
-/// Takes the samples of one family.
+/// A writer for the samples of one metric family.
 pub struct Samples<'a> {
     name: &'static str,
     family: &'a mut Family,
 }
 
 impl Samples<'_> {
-    /// The only sample.
+    /// Adds a sample without labels.
     pub fn is(&mut self, value: impl Into<Number>) {
         self.of(&[], value);
     }
 
-    /// One of several, told apart by its labels.
+    /// Adds a sample with the given labels.
     pub fn of(&mut self, labels: &[(&str, &str)], value: impl Into<Number>) {
         self.line("", labels, None, value.into());
     }
 
-    /// The histogram, or one of several.
+    /// Adds the buckets, sum and count of `histogram`, with the given labels.
     pub fn shows(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
         let mut count = 0;
         for (bound, cumulative) in histogram.cumulative() {

@@ -3,16 +3,16 @@ use std::time::Duration;
 
 use crate::Moment;
 
-/// Lets something that may happen again and again be told of once in a while.
+/// A rate limiter for logging an event that can occur repeatedly.
 #[derive(Debug)]
 pub struct Rarely {
     every: Duration,
-    /// When it was last told of, and how often it was passed over since.
+    /// Time of the last report, and the number of occurrences suppressed since then.
     told: Mutex<(Option<Moment>, u64)>,
 }
 
 impl Rarely {
-    /// At most once in that time.
+    /// Creates a limiter that allows at most one report per interval.
     #[must_use]
     pub fn every(every: Duration) -> Rarely {
         Rarely {
@@ -21,9 +21,10 @@ impl Rarely {
         }
     }
 
-    /// It has happened: how often it was passed over since it was last told of, when it is to be told of now.
+    /// Records an occurrence. If it should be reported, returns the number of occurrences suppressed since the last
+    /// report. Otherwise returns `None`.
     pub fn happened(&self, now: Moment) -> Option<u64> {
-        // Whoever panicked while holding this left two numbers, which are as good as any.
+        // Ignore poisoning, because a panic cannot leave these two values in an invalid state.
         let mut told = self.told.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let (last, passed_over) = &mut *told;
         if last.is_some_and(|last| now - last < self.every) {

@@ -5,17 +5,18 @@ use std::path::Path;
 
 use crate::{Disk, Entry, File, FileLock};
 
-/// Rights of a new file: what nodes, backups and recordings hold is other people's documents.
+/// Permissions of a new file. Data directories, backups and recordings contain users' documents, so they are private.
 const FILE_MODE: u32 = 0o600;
-/// Rights of a new directory.
+/// Permissions of a new directory.
 const DIRECTORY_MODE: u32 = 0o700;
-/// All rights of other users.
+/// Permission bits for the group and other users.
 const OTHERS: u32 = 0o077;
 
-/// The operating system's files.
+/// The operating system's file system.
 pub struct RealDisk;
 
-/// Takes other users' rights to what the process makes from now on, also past [`RealDisk`].
+/// Sets the umask so that new files are inaccessible to other users, including files that are not created through
+/// [`RealDisk`].
 pub fn write_privately() {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(OTHERS));
 }
@@ -52,7 +53,7 @@ impl File for RealFile {
                 Err(error) => return Err(error.into()),
             }
         }
-        // The allocator may have given more.
+        // The allocation may be larger than requested.
         buffer.truncate(bytes);
         Ok(buffer)
     }
@@ -75,7 +76,7 @@ impl File for RealFile {
 
     #[cfg(target_os = "linux")]
     fn forget_copy(&self) {
-        // A file system that does not take the hint is as good as one that does nothing about it.
+        // This is only a hint, so errors are ignored.
         let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 }
@@ -191,7 +192,7 @@ mod tests {
         let modes = ["a", "a/b", "a/b/file", "a/lock", "a/whole"].map(mode);
         assert_eq!(modes, [0o700, 0o700, 0o600, 0o600, 0o600]);
 
-        // As another program left it.
+        // Simulate permissions set by another program.
         let outside = at("outside");
         fs::write(&outside, b"x").unwrap();
         std::os::unix::fs::symlink(&outside, at("a/link")).unwrap();

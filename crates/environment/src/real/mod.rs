@@ -1,7 +1,7 @@
-//! The real world: tokio's runtime, timers and sockets, and the operating system's files.
+//! The production environment: tokio's runtime, timers and sockets, and the operating system's files.
 //!
-//! The only place that calls them; everything else goes through [`Environment`].
-#![allow(clippy::disallowed_methods)] // this module is what the ban sends everybody to
+//! Only this module calls those APIs. All other code uses [`Environment`].
+#![allow(clippy::disallowed_methods)] // this module implements the replacements for the disallowed methods
 
 mod disk;
 mod network;
@@ -18,20 +18,21 @@ pub use disk::{RealDisk, write_privately};
 pub use network::RealNetwork;
 pub use system::{RealSystem, raise_files_max};
 
-/// The environment of a real process. Call it inside a tokio runtime: tasks are spawned on that one.
+/// Returns the production environment. Must be called within a tokio runtime, on which its tasks are then spawned.
 pub fn environment() -> Environment {
     with_tasks(RealTasks(Some(tokio::runtime::Handle::current())))
 }
 
-/// The environment of a real process, wherever it is called: tasks are spawned on the runtime they are spawned from.
+/// Returns a production environment that is not tied to a runtime. Each task is spawned on the caller's current
+/// runtime.
 pub(crate) fn anywhere() -> Environment {
     with_tasks(RealTasks(None))
 }
 
 fn with_tasks(tasks: RealTasks) -> Environment {
-    // One for the process, as the clock is.
+    // The pace is process-wide, like the clock.
     static PACE: OnceLock<Arc<Pace>> = OnceLock::new();
-    // Now, while there is a file left to open. Without it, the first that needs it says so.
+    // Open the random source now, before file descriptors can run out. If this fails, its first use reports the error.
     RealChance::source().ok();
     Environment {
         clock: Arc::new(RealClock),
@@ -44,7 +45,7 @@ fn with_tasks(tasks: RealTasks) -> Environment {
     }
 }
 
-/// Counts from its first use in the process, so that moments of two environments can be compared.
+/// A clock whose origin is its first use in the process, so that instants from different environments are comparable.
 struct RealClock;
 
 impl RealClock {
@@ -71,7 +72,7 @@ impl Clock for RealClock {
     }
 }
 
-/// On that runtime, or on the one that it is called from.
+/// Spawns tasks on the given runtime, or on the caller's current runtime if it is `None`.
 struct RealTasks(Option<tokio::runtime::Handle>);
 
 impl RealTasks {
@@ -91,15 +92,15 @@ impl Tasks for RealTasks {
             .name(name.to_owned())
             .stack_size(WORKER_STACK_BYTES)
             .spawn(move || runtime.block_on(future));
-        // A process that cannot start a thread cannot run a node: there is nobody to report to but the operator.
+        // A node cannot run without its threads, and there is no caller to return the error to.
         if let Err(error) = spawned {
             panic!("cannot start the worker thread {name}: {error}");
         }
     }
 }
 
-/// Stack of a worker thread, bytes. Applications run on these: a guest needs some 134 MiB, of which it uses next to nothing
-/// unless it recurses; the host gives it a stack of its own for each call where there is less.
+/// Stack size of a worker thread, in bytes. Applications run on these threads. A guest needs about 134 MiB, but touches
+/// very little of it unless it recurses. On a smaller stack, the host allocates a separate stack for each call.
 const WORKER_STACK_BYTES: usize = 144 << 20;
 
 struct RealChance;
@@ -115,7 +116,8 @@ impl Chance for RealChance {
 }
 
 impl RealChance {
-    /// Opened once: a process that may open no more files must not end for it.
+    /// Returns `/dev/urandom`. It is opened only once, so that running out of file descriptors does not terminate the
+    /// process.
     fn source() -> std::io::Result<&'static File> {
         static SOURCE: OnceLock<File> = OnceLock::new();
         if let Some(source) = SOURCE.get() {

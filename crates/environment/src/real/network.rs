@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::{BoxFuture, Listener, Network, Stream};
 
-/// TCP, with Nagle's delay off.
+/// TCP with Nagle's algorithm disabled.
 pub struct RealNetwork;
 
 struct RealListener {
@@ -48,7 +48,7 @@ impl Listener for RealListener {
     }
 }
 
-/// No delay for small writes, and no waiting for a peer that has gone without a word while nothing is under way.
+/// Disables Nagle's algorithm, and enables keepalives to detect a dead peer on an idle connection.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
@@ -59,16 +59,16 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(&keepalive)
 }
 
-/// No long waiting for a peer that has gone while bytes are on their way to it. The system counts the time of a full
-/// window too, in which the peer is there and only does not read: whoever accepts a connection cannot ask for that, since
-/// clients read as slowly as they like.
+/// Sets `TCP_USER_TIMEOUT` to detect a dead peer while data is in flight. The timeout also runs while a live peer does
+/// not read and its window is full. It is therefore not set on accepted connections, because clients may read
+/// arbitrarily slowly.
 fn give_up_on_silence(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     SockRef::from(stream).set_tcp_user_timeout(Some(SILENCE * 2))?;
     Ok(())
 }
 
-/// After this long without a sign the other side is asked for one.
+/// Idle time before the first keepalive probe.
 const SILENCE: Duration = Duration::from_secs(10);
 
 #[cfg(all(test, target_os = "linux"))]

@@ -7,13 +7,14 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::{System, Usage};
 
-/// Linux's `/proc` and `statvfs`.
+/// Reads resource usage from Linux's `/proc` and `statvfs`.
 pub struct RealSystem;
 
 impl System for RealSystem {
     fn usage(&self) -> io::Result<Usage> {
         let stat = fs::read_to_string("/proc/self/stat")?;
-        // See proc_pid_stat(5). The second field is the name in parentheses, which may hold anything but their end.
+        // See proc_pid_stat(5). The second field is the process name in parentheses. It can contain any character, so
+        // split at the last closing parenthesis.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let field = |number: usize| -> io::Result<u64> {
             let text = fields.get(number - 3).copied().unwrap_or_default();
@@ -24,7 +25,7 @@ impl System for RealSystem {
         Ok(Usage {
             resident_bytes: field(24)? * rustix::param::page_size() as u64,
             cpu: Duration::from_millis(ticks * 1000 / second),
-            // One of them is the directory that is being read.
+            // Exclude the descriptor of the directory that is being read.
             files_open: (fs::read_dir("/proc/self/fd")?.count() as u64).saturating_sub(1),
             files_max: files_max()?,
             threads: field(20)?,
@@ -37,13 +38,13 @@ impl System for RealSystem {
     }
 }
 
-/// Most files that a process asks for; more would only be a longer list.
+/// Highest open file limit that the process requests. A higher limit would have no benefit.
 const FILES_WANTED: u64 = 1 << 20;
 
-/// Raises the limit of open files as far as the system lets a process do it by itself, and gives what it is then.
+/// Raises the soft limit on open files as far as the process is permitted to, and returns the new limit.
 ///
 /// # Errors
-/// The system refuses; the limit is as before.
+/// Fails if the OS rejects the change, in which case the limit is unchanged.
 pub fn raise_files_max() -> io::Result<u64> {
     let limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.unwrap_or(u64::MAX).min(FILES_WANTED);
@@ -60,12 +61,12 @@ pub fn raise_files_max() -> io::Result<u64> {
     }
 }
 
-/// The soft limit of open files; see proc_pid_limits(5).
+/// Returns the soft limit on open files. See proc_pid_limits(5).
 fn files_max() -> io::Result<u64> {
     let limits = fs::read_to_string("/proc/self/limits")?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
     let soft = line.and_then(|line| line.split_whitespace().next()).unwrap_or_default();
-    // "unlimited" is no number.
+    // The value may be "unlimited".
     Ok(soft.parse().unwrap_or(u64::MAX))
 }
 

@@ -1,4 +1,5 @@
-//! How one command came out under two versions: byte for byte, else as JSON, but for what is meant to be otherwise.
+//! Compares the results of one command under two versions, first byte for byte and then as JSON, ignoring expected
+//! differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -7,41 +8,42 @@ use bytes::Bytes;
 use machine::{Aspect, End, Expected, Failure, Outcome, Sample, Trial, both_ends, limits};
 use serde_json::{Map, Value};
 
-/// Differences of one command that are told of.
+/// The maximum number of differences that are reported for one command.
 const TOLD: usize = 4;
-/// Bytes that are shown of why a condition could not say.
+/// The maximum length, in bytes, of the reported error of a condition.
 const UNJUDGED_BYTES: usize = 400;
-/// Bytes of a value that are shown.
+/// The maximum length, in bytes, of a displayed value.
 const SHOWN_BYTES: usize = 80;
-/// Bytes that are shown of why only the new version fails: whoever has to mend it goes by that.
+/// The maximum length, in bytes, of the reported cause when only the new version fails. It is long because the
+/// developer needs it to fix the failure.
 const CAUSE_BYTES: usize = 800;
 
-/// What came of it.
+/// The result of a comparison.
 pub(super) enum Verdict {
-    /// The same.
+    /// The results are the same.
     Equal,
-    /// Otherwise, and only as was expected.
+    /// The results differ, but only in expected ways.
     AsExpected,
-    /// Otherwise.
+    /// The results differ unexpectedly.
     Otherwise {
-        /// How.
+        /// A description of the differences.
         what: String,
-        /// Whether the new version fails where the other does not.
+        /// Whether the new version fails where the active version does not.
         fails: bool,
     },
 }
 
-/// Whether two documents are the same: byte for byte, or as JSON.
+/// Returns whether two documents are equal, either byte for byte or as JSON.
 #[must_use]
 pub fn same_document(one: &[u8], other: &[u8]) -> bool {
     let parsed = |document: &[u8]| json::parse(document).ok();
     one == other || parsed(one).is_some_and(|one| parsed(other) == Some(one))
 }
 
-/// Says whether a condition holds for what it is given; else why it cannot say so.
+/// A function that evaluates a condition on an input, or returns the reason that it cannot.
 pub(super) type Judge<'j> = dyn FnMut(&str, &Value) -> Result<bool, String> + 'j;
 
-/// Compares both ends of a command.
+/// Compares the two results of a command.
 pub(super) fn compare(trial: &Trial<'_>, expected: &[Expected], judge: &mut Judge<'_>) -> Verdict {
     let mut differences = Differences {
         trial,
@@ -92,23 +94,24 @@ struct Differences<'a, 'j> {
     trial: &'a Trial<'a>,
     expected: &'a [Expected],
     judge: &'a mut Judge<'j>,
-    /// Why the first condition that could not say could not.
+    /// The error of the first condition that could not be evaluated.
     unjudged: Option<String>,
     told: Vec<String>,
-    /// So many of these, the first, are failures of the new version alone.
+    /// The number of leading reported items that are failures of only the new version.
     failures: usize,
     more: usize,
     as_expected: usize,
 }
 
-/// Where two versions are compared.
+/// A location at which the two versions are compared, such as a reply or a row.
 struct Site<'s> {
     aspect: Aspect,
     name: &'s str,
     key: &'s str,
-    /// What lies there, as conditions see it; none: nothing.
+    /// The old and new values as conditions see them, or `None` if a value is absent.
     both: (Option<Value>, Option<Value>),
-    /// What each of the declared differences whose condition was asked here comes to, by its place.
+    /// The cached result of each condition that was evaluated at this location, by the position of its declared
+    /// difference.
     judged: BTreeMap<usize, bool>,
 }
 
@@ -123,7 +126,7 @@ impl<'s> Site<'s> {
         }
     }
 
-    /// Whether that covers what lies at the pointer here.
+    /// Returns whether `expected` covers the JSON pointer at this location.
     fn is_of(&self, expected: &Expected, pointer: &str) -> bool {
         let rest = pointer.strip_prefix(expected.pointer.as_str());
         expected.aspect == self.aspect
@@ -131,7 +134,7 @@ impl<'s> Site<'s> {
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// What a condition is given that is declared for the pointer: nothing stands for what is not there.
+    /// Builds the input of a condition that is declared for `pointer`. Absent values are omitted.
     fn question(&self, command: &str, pointer: &str) -> Value {
         let mut question = Map::new();
         question.insert("command".into(), command.into());
@@ -149,7 +152,7 @@ impl<'s> Site<'s> {
 }
 
 impl Differences<'_, '_> {
-    /// Events stream by stream, in their order.
+    /// Compares the events of each stream, in order.
     fn events(&mut self, real: &End, new: &End) {
         let streams: BTreeSet<&String> = real
             .events
@@ -232,7 +235,7 @@ impl Differences<'_, '_> {
         }
     }
 
-    /// Two documents, or what stands in place of one.
+    /// Compares two documents, either of which may be absent or not JSON.
     fn documents(&mut self, mut site: Site<'_>, old: Option<&Bytes>, new: Option<&Bytes>) {
         if old == new {
             return;
@@ -293,7 +296,8 @@ impl Differences<'_, '_> {
         }
     }
 
-    /// The new version fails, and the other does not: nobody can mean that, since it would take the version back at once.
+    /// Records a failure of only the new version. Such a failure can never be expected, because it would immediately
+    /// revert the version.
     fn fail(&mut self, failure: &Failure, instead: &str) {
         if self.failures == TOLD {
             self.more += 1;
@@ -309,8 +313,9 @@ impl Differences<'_, '_> {
         }
     }
 
-    /// Whether the difference at the pointer was named with the plan, or is declared by the version under a condition that
-    /// holds. The condition is asked once for what lies at its own pointer, whatever differs below.
+    /// Returns whether the difference at `pointer` is listed in the plan, or is declared by the version with a
+    /// condition that holds. Each condition is evaluated once, on the value at its own pointer, regardless of how many
+    /// nested values differ.
     fn is_expected(&mut self, site: &mut Site<'_>, pointer: &str) -> bool {
         if self.expected.iter().any(|expected| site.is_of(expected, pointer)) {
             return true;
@@ -323,7 +328,7 @@ impl Differences<'_, '_> {
             let holds = declared.when.is_empty()
                 || known.unwrap_or_else(|| {
                     if self.unjudged.is_some() {
-                        // One that fails is to be mended: the others are not asked any more.
+                        // A failing condition must be fixed first, so the remaining conditions are not evaluated.
                         return false;
                     }
                     let question = site.question(self.trial.command, &declared.at.pointer);
@@ -353,7 +358,8 @@ impl Differences<'_, '_> {
     }
 }
 
-/// What of an outcome is compared where both are of one class: how a version fails is its own affair.
+/// Returns the part of an outcome that is compared when both outcomes are of the same kind. The details of failures are
+/// not compared.
 fn answer(outcome: &Outcome) -> Option<&Bytes> {
     match outcome {
         Outcome::Applied(reply) | Outcome::Refused(reply) => Some(reply),
@@ -361,7 +367,7 @@ fn answer(outcome: &Outcome) -> Option<&Bytes> {
     }
 }
 
-/// How a command ended, as conditions see it where the two versions do not even agree on that.
+/// Returns an outcome as conditions see it when the two versions have different kinds of outcome.
 fn outcome_value(outcome: &Outcome) -> Option<Value> {
     let (how, what) = match outcome {
         Outcome::Applied(reply) => ("applied", value_of(reply)),
@@ -372,7 +378,7 @@ fn outcome_value(outcome: &Outcome) -> Option<Value> {
     Some(Value::Object(Map::from_iter([(how.to_owned(), what)])))
 }
 
-/// A document as JSON; as a text, where it is none.
+/// Parses a document as JSON, or returns it as a string if it is not valid JSON.
 fn value_of(document: &[u8]) -> Value {
     json::parse(document).unwrap_or_else(|_| whole(document).into())
 }
@@ -647,7 +653,7 @@ mod tests {
                 told
             );
         }
-        // What fails comes before what is merely different, however much of either there is.
+        // Failures are listed before other differences, regardless of how many there are of each.
         let all = check_trial(applied("1"), applied("2"), vec![lossy("ada")], &[]);
         assert_eq!(all, format!("{told}; reply:put: 1 → 2"));
         let many = (0..9).map(|key| lossy(&key.to_string())).collect();

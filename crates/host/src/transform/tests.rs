@@ -1,4 +1,4 @@
-//! The kept module, run as a node runs it: a fresh instance for each transform.
+//! Tests of the checked-in module. As on a node, each transform runs in a new instance.
 
 mod asking;
 mod hostile;
@@ -15,10 +15,10 @@ use super::*;
 use crate::testing::Memory;
 use crate::{Host, Registry};
 
-/// Fuel that a small program on a small document may take.
+/// The fuel limit for a small program on a small document.
 const FUEL_SMALL: u64 = 1_500_000;
 
-/// Runs transforms; one registry for all tests, so that the module is compiled once.
+/// Runs transforms. All tests share one registry, so that the module is compiled only once.
 struct Fixture {
     host: Host,
     manifest: Manifest,
@@ -47,7 +47,7 @@ impl Fixture {
         answer(outcome.expect("the engine works"))
     }
 
-    /// The document and the fuel that it took.
+    /// Runs `program` on `document`, and returns the result and the fuel consumed.
     fn given(&mut self, program: &str, document: &str) -> (String, u64) {
         let answer = self.call(&payload(program, document.as_bytes()));
         let bytes = answer.unwrap_or_else(|error| panic!("{program}: {error}"));
@@ -62,7 +62,7 @@ fn error(program: &str, document: &[u8]) -> Error {
     Fixture::new().call(&payload(program, document)).expect_err(program)
 }
 
-/// Code and text of a refusal.
+/// Returns the code and message of the expected refusal.
 fn refused(program: &str, document: &[u8]) -> (String, String) {
     match error(program, document) {
         Error::Refused { code, reason } => (code, reason),
@@ -70,7 +70,7 @@ fn refused(program: &str, document: &[u8]) -> (String, String) {
     }
 }
 
-/// What each program makes of the document.
+/// Asserts the result of each program on `document`.
 fn check(document: &str, cases: &[(&str, &str)]) {
     let mut fixture = Fixture::new();
     for (program, result) in cases {
@@ -175,7 +175,7 @@ fn lists_are_mapped_selected_sorted_and_folded() {
     );
 }
 
-/// `apps/transform/compare.py` compares far more with jq itself.
+/// `apps/transform/compare.py` runs a much larger comparison with jq itself.
 #[test]
 fn programs_give_what_jq_gives() {
     check(
@@ -252,7 +252,7 @@ fn nothing_that_differs_between_nodes_or_leaves_them_is_there() {
         assert!(reason.contains(name), "{program}: {reason}");
         assert!(reason.contains("the same on every node"), "{program}: {reason}");
     }
-    // Those that jaq has under names of its own.
+    // These builtins are specific to jaq.
     for program in [
         "halt(1)",
         "debug_empty",

@@ -1,8 +1,8 @@
-//! The bytes that pass between host and guest in version 1 of the interface.
+//! The encoding of data between host and guest in version 1 of the ABI.
 
 use machine::Call;
 
-/// The function that answers a call, and the kind of instance that it runs in.
+/// The exported function that handles a call. It also selects the instance in which the call runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Function {
     /// A command.
@@ -14,7 +14,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    /// Which function a call is for.
+    /// Returns the function that handles `call`.
     pub(crate) fn of(call: &Call<'_>) -> Function {
         match call {
             Call::Apply { .. } => Function::Apply,
@@ -24,22 +24,22 @@ impl Function {
     }
 }
 
-/// The input of a call, little-endian: what stands before the last part, and the last part, which is taken as it is.
+/// The input of a call: a little-endian header, followed by the payload or document, which is passed unchanged.
 ///
 /// - apply: `u16 name_len, name, u16 version`, payload
 /// - query: `u16 name_len, name`, payload
 /// - migrate: `u16 table_len, table, u16 from, u16 to, u32 key_len, key`, document
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Input<'a> {
-    /// What stands before the rest.
+    /// The encoded header.
     pub(super) head: &'a [u8],
-    /// Payload or document.
+    /// The payload or document.
     pub(super) rest: &'a [u8],
 }
 
 impl<'a> Input<'a> {
-    /// The input for `call`, put together in `head`; `None` if a part is too long for its length field, which the machine's
-    /// limits rule out.
+    /// Builds the input for `call`, using `head` as the header buffer. Returns `None` if a part is too long for its
+    /// length field, which the state machine's limits rule out.
     pub(super) fn of(call: &Call<'a>, head: &'a mut Vec<u8>) -> Option<Input<'a>> {
         head.clear();
         let rest = match *call {
@@ -76,23 +76,24 @@ impl<'a> Input<'a> {
         Some(input)
     }
 
-    /// Bytes in all.
+    /// Returns the total length in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.head.len() + self.rest.len()
     }
 }
 
-/// What a guest's answer says.
+/// A guest's decoded response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Output<'a> {
-    /// Done, with a reply or document.
+    /// Success, with a reply or document.
     Done(&'a [u8]),
-    /// Declined, with the reason.
+    /// A refusal, with its reason.
     Refused(&'a [u8]),
 }
 
 impl<'a> Output<'a> {
-    /// Reads the answer that `packed` names in the guest's memory; `None` if it is not one.
+    /// Decodes the response that `packed` points to in the guest's memory. The pointer is in the high 32 bits, and the
+    /// length in the low 32 bits. Returns `None` if the response is invalid.
     pub(super) fn read(memory: &'a [u8], packed: i64) -> Option<Output<'a>> {
         let packed = packed as u64;
         let pointer = (packed >> 32) as usize;
@@ -119,7 +120,7 @@ mod tests {
     use super::{Input, Output};
 
     fn whole(call: Call<'_>) -> Vec<u8> {
-        // What an earlier call left there is no part of it.
+        // Data that an earlier call left in the buffer must be discarded.
         let mut head = b"left".to_vec();
         let input = Input::of(&call, &mut head).expect("within the limits");
         [input.head, input.rest].concat()

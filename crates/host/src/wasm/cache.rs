@@ -1,4 +1,5 @@
-//! Compiled modules of this process: one that several nodes in it use, or that is installed twice, is compiled once.
+//! A process-wide cache of compiled modules. A module is compiled only once, even if it is installed twice or several
+//! nodes in the process use it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -9,24 +10,25 @@ use parking_lot::Mutex;
 use super::Module;
 use crate::PrepareError;
 
-/// The module's digest and the meter it is to have.
+/// The module's digest and meter version.
 type Key = (Digest, MeterNumber);
-/// A module that may be compiled already, and may be let go of again.
+/// A weak reference to a compiled module. Its lock is held during compilation.
 type Slot = Arc<Mutex<Weak<Module>>>;
 
 static SLOTS: Mutex<BTreeMap<Key, Slot>> = Mutex::new(BTreeMap::new());
 
-/// The compiled module under `key`, made by `compile` if nobody holds it. A second caller waits for the first.
+/// Returns the compiled module for `key`, calling `compile` if it is not cached. Concurrent callers for the same key
+/// wait for the first.
 ///
 /// # Errors
-/// Those of `compile`.
+/// Returns the error of `compile`.
 pub(crate) fn compile_once(
     key: Key,
     compile: impl FnOnce() -> Result<Module, PrepareError>,
 ) -> Result<Arc<Module>, PrepareError> {
     let slot = {
         let mut slots = SLOTS.lock();
-        // What nobody uses is forgotten here, where something is added.
+        // Unused slots are removed only here, on insertion.
         slots.retain(|_, slot| Arc::strong_count(slot) > 1 || slot.lock().strong_count() > 0);
         slots.entry(key).or_default().clone()
     };

@@ -1,37 +1,38 @@
-//! What the host offers to a guest (interface `app_1`) and what it costs in fuel.
+//! The host functions of the `app_1` ABI, and their fuel costs.
 //!
-//! The table is part of meter number 1: the base costs and the bytes of lengths known beforehand are written into the
-//! guest's code by the meter, what is known only afterwards ([`Charge`]) is taken from its budget by the host. To change a
-//! number is to make a new meter. One unit stands for about a nanosecond; a read that misses every cache costs more than
-//! its base, so [`machine::limits::FUEL_MAX`] bounds a command to some 100,000 reads.
+//! This table is part of meter version 1, so changing any number requires a new meter version. The meter writes the
+//! base costs, and the per-byte costs of lengths that are known before the call, into the guest's code. The host
+//! deducts costs that are known only after the call ([`Charge`]). One unit corresponds to about a nanosecond. A read
+//! that misses every cache takes longer than its base cost suggests, so [`machine::limits::FUEL_MAX`] limits a command
+//! to about 100,000 reads.
 //!
-//! | function | base | a byte | afterwards |
+//! | function | base | per byte | after the call |
 //! |---|---|---|---|
-//! | `get` | 2,000 | 1 of table and key | 1 for each byte of the document, also when it did not fit |
-//! | `put` | 1,000 | 2 of table, key and document | |
-//! | `delete` | 1,000 | 2 of table and key | |
-//! | `scan` | 4,000 | 1 of table and start | 1 for each byte of the end, 500 for each row read and 1 for each of its bytes, also when it did not fit |
-//! | `emit` | 500 | 2 of stream and value | 2 for each byte of the key |
+//! | `get` | 2,000 | 1 for table and key | 1 per byte of the document, even if it did not fit |
+//! | `put` | 1,000 | 2 for table, key and document | |
+//! | `delete` | 1,000 | 2 for table and key | |
+//! | `scan` | 4,000 | 1 for table and start | 1 per byte of the end key, 500 per row read and 1 per byte of the row, even if it did not fit |
+//! | `emit` | 500 | 2 for stream and value | 2 per byte of the key |
 //! | `time`, `index`, `random` | 20 | | |
 
 use wasmparser::ValType::{self, I32, I64};
 
 use super::meter::{AllowedImport, RequiredExport};
 
-/// The namespace of the interface's first version.
+/// The import namespace of ABI version 1.
 pub(super) const NAMESPACE: &str = "app_1";
 
-/// What `abi_version` gives for the interface's first version.
+/// The value that `abi_version` must return for ABI version 1.
 pub(super) const ABI_VERSION: i32 = 1;
 
-/// Fuel for a row that a scan read, besides its bytes.
+/// Fuel per row that a scan reads, in addition to the cost of its bytes.
 const SCANNED_ROW: u64 = 500;
-/// Fuel for a byte that a guest reads.
+/// Fuel per byte that a guest reads.
 const READ_BYTE: u64 = 1;
-/// Fuel for a byte that a guest writes.
+/// Fuel per byte that a guest writes.
 const WRITTEN_BYTE: u64 = 2;
 
-/// Every host function of the interface.
+/// All host functions of the ABI.
 pub(super) const IMPORTS: &[AllowedImport] = &[
     import("get", &[I32; 6], &[I64], 2_000, READ_BYTE, &[1, 3]),
     import("put", &[I32; 6], &[], 1_000, WRITTEN_BYTE, &[1, 3, 5]),
@@ -44,7 +45,7 @@ pub(super) const IMPORTS: &[AllowedImport] = &[
     import("random", &[], &[I64], 20, 0, &[]),
 ];
 
-/// Every function that a guest must export, besides its memory.
+/// The functions that a guest must export in addition to its memory.
 pub(super) const EXPORTS: &[RequiredExport] = &[
     export("abi_version", &[], &[I32]),
     export("buffer", &[I32], &[I32]),
@@ -53,31 +54,31 @@ pub(super) const EXPORTS: &[RequiredExport] = &[
     export("migrate", &[I32, I32], &[I64]),
 ];
 
-/// Fuel that a host call cost beyond what the meter charged for it beforehand.
+/// Fuel that a host call costs in addition to what the meter charged before the call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Charge(pub(super) u64);
 
 impl Charge {
-    /// Nothing more.
+    /// No additional charge.
     pub(super) const NONE: Charge = Charge(0);
 
-    /// For bytes that were read.
+    /// Returns the charge for reading `bytes` bytes.
     pub(super) fn read(bytes: usize) -> Charge {
         Charge(READ_BYTE.saturating_mul(bytes as u64))
     }
 
-    /// For bytes to be written.
+    /// Returns the charge for writing `bytes` bytes.
     pub(super) fn written(bytes: usize) -> Charge {
         Charge(WRITTEN_BYTE.saturating_mul(bytes as u64))
     }
 
-    /// For rows of so many bytes together, found by a scan.
+    /// Returns the charge for scanning `rows` rows with a total size of `bytes`.
     pub(super) fn scanned(rows: usize, bytes: usize) -> Charge {
         let rows = SCANNED_ROW.saturating_mul(rows as u64);
         Charge(rows.saturating_add(Charge::read(bytes).0))
     }
 
-    /// Both.
+    /// Returns the sum of two charges.
     pub(super) fn and(self, other: Charge) -> Charge {
         Charge(self.0.saturating_add(other.0))
     }

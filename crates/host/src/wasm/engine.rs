@@ -1,9 +1,9 @@
-//! The engine that compiles and runs guests, one for the whole process, and how it is set up so that every node gets the
-//! same result.
+//! The process-wide engine that compiles and runs guests, configured so that every node gets the same result.
 //!
-//! What decides a result is in the guest's own code (see [`meter`](super::meter)) or fixed here: canonical NaN, no feature
-//! whose outcome may differ between machines, and a target without whatever else this processor can do. The engine's own
-//! limits stand behind those as a watchdog: when one of them strikes, it is a fault of this host and stops the node.
+//! Everything that affects a result is either in the guest's own code (see [`meter`](super::meter)) or fixed in this
+//! module: NaNs are canonicalized, features with machine-dependent behavior are disabled, and the compilation target
+//! ignores optional CPU features. The engine's own limits are only a backstop. Reaching one of them is a host fault,
+//! and stops the node.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
@@ -17,57 +17,57 @@ use wasmtime::{
 use super::guest::Guest;
 use super::{TABLE_ELEMENTS_MAX, imports};
 
-/// Bytes of native stack that a unit of the meter's depth may stand for. The meter counts eight units for each value of a
-/// frame, and the engine may keep a value in 16 bytes and pass it in eight more: modules that were generated to find the
-/// worst case come to less than three. The rest is room for other processors and for the engine's next versions.
+/// Bytes of native stack reserved per unit of metered depth. The meter counts eight units per value in a frame, and the
+/// engine may store a value in 16 bytes and pass it in eight more. Modules generated to find the worst case use less
+/// than three bytes per unit. The remainder is a margin for other processors and future engine versions.
 pub(super) const STACK_BYTES_A_UNIT: usize = 8;
 
-/// Native stack that a guest may use, bytes. It is so large that the meter's limit always strikes first: the native stack
-/// must never decide a result. It is address space; what a guest does not touch takes no memory.
+/// The native stack that a guest may use, in bytes. It is large enough that the meter's depth limit is always reached
+/// first, because the native stack must never determine a result. Only the pages that a guest touches use memory.
 const GUEST_STACK_BYTES: usize = limits::DEPTH_MAX as usize * STACK_BYTES_A_UNIT;
 
-/// Native stack that must be left on a thread before it enters a guest, bytes: the guest's own, and enough below it for
-/// the engine's entry and for host functions, which run at the guest's deepest point and reach into the store.
+/// The native stack that a thread must have left before it enters a guest, in bytes. This covers the guest's stack, the
+/// engine's entry code, and host functions, which can run at the guest's maximum depth and call into the store.
 const STACK_BYTES_NEEDED: usize = GUEST_STACK_BYTES + (6 << 20);
 
-/// How the engine takes address space for the memories of guests. It decides how fast they are, and no result.
+/// The strategy for reserving address space for guest memories. It affects speed, but never results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reservation {
-    /// 4 GiB for each instance, all at once: no access needs a bounds check, and memories are used again.
+    /// Reserves 4 GiB per instance up front. Accesses need no bounds checks, and memories are reused.
     Ahead,
-    /// What a guest may use, when it is instantiated: for a process that may not reserve terabytes, by a limit on its
-    /// addresses or because the processor's kernel has only 39 bits for them.
+    /// Reserves only a guest's maximum memory, at instantiation. This is for processes that cannot reserve terabytes,
+    /// because of an address space limit or a kernel with 39-bit addresses.
     AsNeeded,
 }
 
-/// Instances that may live at once in the process, in all nodes and threads together, where address space is reserved
-/// ahead.
+/// The default limit on concurrent instances in the process, across all nodes and threads. It applies only if address
+/// space is reserved up front.
 const INSTANCES_MAX: u32 = 1_024;
 
-/// How many instances the process has room for, once that is decided.
+/// The process's instance limit, once it has been set.
 static INSTANCES: OnceLock<u32> = OnceLock::new();
 
-/// Lets the process have room for so many instances at once in place of 1,024: for counting instructions under valgrind,
-/// which has less address space and must see the code that nodes run. A node must not do it: one more instance than there is
-/// room for is a fault that stops it.
-/// Call it before anything is prepared; later it does nothing.
+/// Sets the process's limit on concurrent instances, which defaults to 1,024. This is for counting instructions under
+/// valgrind, which has less address space but must run the same code as a node. A node must not call this, because
+/// exceeding the limit is a fault that stops it. The call has no effect once a module has been prepared.
 pub fn reserve_instances(count: u32) {
     INSTANCES.get_or_init(|| count);
 }
 
-/// Functions that are recorded of those that run when a guest traps; a panic has some of its own.
+/// The maximum number of stack frames recorded when a guest traps. The panic machinery accounts for several of them.
 const FRAMES_RECORDED_MAX: usize = 32;
 
-/// Bytes of an instance's memory that stay resident after it, where the kernel can say which pages were touched.
+/// Bytes of an instance's memory that stay resident for reuse, if the kernel can report which pages were touched.
 const RESIDENT_BYTES: usize = 2 << 20;
-/// The same where it cannot, and all of them must be written anew.
+/// Bytes that stay resident if the kernel cannot report touched pages, in which case all of them must be rewritten.
 const RESIDENT_BYTES_WITHOUT_SCAN: usize = 64 << 10;
-/// Unused instance slots that keep their resident memory.
+/// The maximum number of unused instance slots that keep their resident memory.
 const WARM_SLOTS_MAX: u32 = 32;
-/// Bytes of the engine's own record of one instance; it grows with the functions that are taken by pointer.
+/// The size limit for the engine's metadata of one instance. The metadata grows with the number of functions whose
+/// address is taken.
 const INSTANCE_BYTES_MAX: usize = 8 << 20;
 
-/// What a guest's code may use. The meter refuses more than this; here it is said to the engine too.
+/// The features that a guest may use. The meter already rejects all others, and the engine enforces the same set.
 const FEATURES: WasmFeatures = WasmFeatures::FLOATS
     .union(WasmFeatures::MUTABLE_GLOBAL)
     .union(WasmFeatures::SIGN_EXTENSION)
@@ -77,20 +77,19 @@ const FEATURES: WasmFeatures = WasmFeatures::FLOATS
     .union(WasmFeatures::CALL_INDIRECT_OVERLONG)
     .union(WasmFeatures::MULTI_VALUE);
 
-/// The engine with the host functions bound to it.
+/// The Wasmtime engine, with the host functions linked to it.
 #[derive(Clone)]
 pub(super) struct Engine {
-    /// The engine itself.
     pub(super) wasmtime: wasmtime::Engine,
     /// The host functions.
     pub(super) linker: Arc<Linker<Guest>>,
 }
 
 impl Engine {
-    /// The engine of this process, made at the first call.
+    /// Returns the process-wide engine, creating it on the first call.
     ///
     /// # Errors
-    /// This machine cannot run it; the text says what the engine missed.
+    /// Returns the engine's error message if it cannot run on this machine.
     pub(super) fn shared() -> Result<Engine, String> {
         static SHARED: OnceLock<Result<Engine, String>> = OnceLock::new();
         SHARED
@@ -98,7 +97,7 @@ impl Engine {
             .clone()
     }
 
-    /// The fastest engine for which this process has address space.
+    /// Creates the fastest engine for which this process has enough address space.
     fn fitting() -> wasmtime::Result<Engine> {
         Engine::new(GUEST_STACK_BYTES, Reservation::Ahead).or_else(|refused| {
             let engine = Engine::new(GUEST_STACK_BYTES, Reservation::AsNeeded)?;
@@ -110,7 +109,7 @@ impl Engine {
         })
     }
 
-    /// An engine whose guests may use so many bytes of native stack.
+    /// Creates an engine whose guests may use `guest_stack_bytes` of native stack.
     pub(super) fn new(guest_stack_bytes: usize, reservation: Reservation) -> wasmtime::Result<Engine> {
         let wasmtime = wasmtime::Engine::new(&config(guest_stack_bytes, reservation)?)?;
         let mut linker = Linker::new(&wasmtime);
@@ -122,8 +121,8 @@ impl Engine {
     }
 }
 
-/// Runs `call` on this thread with enough native stack for a guest at its depth limit. The environment's workers have it;
-/// on a thread with less, such as a test's, the call gets a stack of its own, at the cost of mapping it each time.
+/// Runs `call` on this thread with enough native stack for a guest at its depth limit. The environment's worker threads
+/// have enough. On other threads, such as a test's, a temporary stack is mapped for each call.
 pub(crate) fn with_guest_stack<R>(call: impl FnOnce() -> R) -> R {
     stacker::maybe_grow(STACK_BYTES_NEEDED, STACK_BYTES_NEEDED + (1 << 20), call)
 }
@@ -141,12 +140,12 @@ fn config(guest_stack_bytes: usize, reservation: Reservation) -> wasmtime::Resul
         .consume_fuel(false)
         .epoch_interruption(false)
         .max_wasm_stack(guest_stack_bytes)
-        // Never used, but the engine compares the two.
+        // The async stack is never used, but the engine validates its size against the WebAssembly stack size.
         .async_stack_size(guest_stack_bytes)
         .memory_init_cow(true)
-        // A module is made ready in good time, beside commands that are being applied: it takes one core, not all.
+        // Modules are compiled in advance, while commands are being applied, so compilation uses only one core.
         .parallel_compilation(false)
-        // For this node's log: no reply carries an engine's text.
+        // Backtraces are only for this node's log. A reply never contains text from the engine.
         .wasm_backtrace_max_frames(NonZeroUsize::new(FRAMES_RECORDED_MAX));
     match reservation {
         Reservation::Ahead => config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool())),
@@ -181,7 +180,7 @@ fn pool() -> PoolingAllocationConfig {
     pool
 }
 
-/// Bytes of a page of a guest's memory.
+/// The size of a guest memory page, in bytes.
 pub(super) const PAGE_BYTES: usize = 64 << 10;
-/// Bytes that a guest's memory may have.
+/// The maximum size of a guest's memory, in bytes.
 const MEMORY_BYTES_MAX: usize = limits::MEMORY_PAGES_MAX as usize * PAGE_BYTES;

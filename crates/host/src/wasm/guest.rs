@@ -1,4 +1,4 @@
-//! What the store of one instance holds: the handles that host functions need, and what they found wrong.
+//! The data in an instance's store: the handles that host functions need, and any misuse that they detected.
 
 use machine::Misuse;
 use machine::failure::{Cause, Given, Misdeed};
@@ -7,26 +7,26 @@ use wasmtime::{Global, Memory, ResourceLimiter};
 /// The data of an instance's store.
 #[derive(Default)]
 pub(super) struct Guest {
-    /// The exports that host functions reach into, once it is instantiated.
+    /// The exports that host functions access. Set after instantiation.
     pub(super) handles: Option<Handles>,
-    /// Why a host call was refused in the call that runs.
+    /// The reason that a host call was rejected during the current call.
     pub(super) misuse: Option<Misuse>,
-    /// Whether the engine was told that the memory may grow, and has not yet said that it could not.
+    /// Whether the last memory growth was allowed, and the engine has not since reported that it failed.
     growth_allowed: bool,
 }
 
-/// Exports that the host reaches into.
+/// The exports that the host accesses directly.
 #[derive(Clone, Copy)]
 pub(super) struct Handles {
     /// The guest's memory.
     pub(super) memory: Memory,
-    /// The meter's fuel.
+    /// The meter's remaining fuel.
     pub(super) budget: Global,
-    /// The meter's depth.
+    /// The meter's remaining depth.
     pub(super) depth: Global,
 }
 
-/// The guest is ended because of what the store's data or the meter's globals say.
+/// The error with which the host aborts a guest. The cause is recorded in the store's data or in the meter's globals.
 #[derive(Debug, thiserror::Error)]
 #[error("the host ended the guest")]
 pub(super) struct Ended;
@@ -39,7 +39,8 @@ impl ResourceLimiter for Guest {
     }
 
     fn memory_grow_failed(&mut self, error: wasmtime::Error) -> wasmtime::Result<()> {
-        // Growth that the limits allow and this machine cannot give must not become an answer: another node can give it.
+        // If the limits allow the growth but this machine cannot provide the memory, the guest must not observe the
+        // failure, because another node may succeed.
         if std::mem::take(&mut self.growth_allowed) {
             return Err(error.context("this machine could not give a guest the memory that its limits allow"));
         }
@@ -51,14 +52,14 @@ impl ResourceLimiter for Guest {
     }
 }
 
-/// The part of a guest's memory that a pointer and a length name.
+/// Returns the range of guest memory at `pointer` and `length`.
 pub(super) fn slice(memory: &[u8], pointer: u32, length: u32, what: Given) -> Result<&[u8], Misuse> {
     let end = (pointer as usize).checked_add(length as usize);
     end.and_then(|end| memory.get(pointer as usize..end))
         .ok_or_else(|| outside(memory.len(), pointer, length as usize, what))
 }
 
-/// The same, to be written to.
+/// Returns a mutable range of guest memory.
 pub(super) fn slice_mut(memory: &mut [u8], pointer: u32, length: usize, what: Given) -> Result<&mut [u8], Misuse> {
     let bytes = memory.len();
     let end = (pointer as usize).checked_add(length);
@@ -66,7 +67,7 @@ pub(super) fn slice_mut(memory: &mut [u8], pointer: u32, length: usize, what: Gi
         .ok_or_else(|| outside(bytes, pointer, length, what))
 }
 
-/// The name that a pointer and a length give.
+/// Returns the UTF-8 name at `pointer` and `length`.
 pub(super) fn name(memory: &[u8], pointer: u32, length: u32, what: Given) -> Result<&str, Misuse> {
     let bytes = slice(memory, pointer, length, what)?;
     std::str::from_utf8(bytes).map_err(|_| misdeed(Misdeed::NotText { what }))
@@ -81,7 +82,7 @@ fn outside(memory: usize, pointer: u32, length: usize, what: Given) -> Misuse {
     })
 }
 
-/// A host call that is refused for what the guest did.
+/// Returns the error for a host call that the guest made incorrectly.
 pub(super) fn misdeed(done: Misdeed) -> Misuse {
     Misuse::Failed(Cause::Misdeed { done }.into())
 }

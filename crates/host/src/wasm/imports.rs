@@ -1,7 +1,8 @@
-//! The host functions of the interface `app_1`: they read the guest's memory, ask the command's context, and write back.
+//! The host functions of the `app_1` ABI. They read arguments from guest memory, call the command's context, and write
+//! results back.
 //!
-//! A call that is refused, or for which the fuel does not last, ends the guest; what it was is kept in the store's data or
-//! in the meter's globals, and read when the call is over.
+//! A call that is rejected or runs out of fuel aborts the guest. The cause is recorded in the store's data or in the
+//! meter's globals, and is read after the guest has stopped.
 
 use machine::failure::{Given, Misdeed};
 use machine::{Context, Misuse};
@@ -11,16 +12,16 @@ use super::costs::{Charge, NAMESPACE};
 use super::guest::{Ended, Guest, misdeed, name, slice, slice_mut};
 use super::lend;
 
-/// A length that stands for "none".
+/// The length that indicates an absent value.
 const NONE: u32 = u32::MAX;
 
-/// What the engine passes to a host function besides the guest's parameters.
+/// The caller handle that the engine passes to a host function along with the guest's arguments.
 type Host<'a> = Caller<'a, Guest>;
 
-/// Binds every host function.
+/// Registers all host functions with the linker.
 ///
 /// # Errors
-/// One is bound twice, which is a defect of this crate.
+/// Fails if a function is registered twice, which would be a bug in this crate.
 pub(super) fn bind(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     bind_reads(linker)?;
     bind_writes(linker)?;
@@ -118,7 +119,7 @@ fn bind_facts(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Runs a host function over the guest's memory and the context that is lent to it.
+/// Runs a host function on the guest's memory and the lent context, and charges its fuel.
 fn serve<R>(
     mut host: Host<'_>,
     function: impl FnOnce(&mut [u8], &mut dyn Context) -> Result<(R, Charge), Misuse>,
@@ -163,7 +164,7 @@ fn get(
     Ok((document.len() as i64, Charge::read(document.len())))
 }
 
-/// What a scan is to visit, as the guest gave it.
+/// The range of a scan, as passed by the guest.
 struct Range {
     start: (u32, u32),
     end: (u32, u32),
@@ -193,7 +194,8 @@ fn scan(
         if needed > room - written {
             break;
         }
-        // `written` is below `room`, which is a u32; a sum past its end lies outside of any memory and is refused.
+        // `written` is less than `room`, so it fits in a u32. If the sum saturates, it is outside any guest memory and
+        // is rejected.
         let at = out.0.saturating_add(written as u32);
         let target = slice_mut(memory, at, needed, Given::RowsPlace)?;
         let (length, rest) = target.split_at_mut(4);

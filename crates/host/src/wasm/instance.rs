@@ -11,37 +11,37 @@ use super::{Module, lend, messages};
 use crate::PrepareError;
 use crate::told::{Told, Trapped};
 
-/// Bytes that a guest is asked to make room for when it is tried.
+/// The buffer size that the self-test requests from a guest.
 const TRIED_BUFFER_BYTES: u32 = 1 << 10;
 
-/// One live copy of a module. After a trap it is to be thrown away.
+/// A running instance of a module. It must be discarded after a trap.
 pub(crate) struct Instance {
     sandbox: Sandbox,
     functions: Functions,
-    /// What stands before a call's payload; kept to spare the allocation.
+    /// The buffer for a call's input header, reused to avoid allocation.
     head: Vec<u8>,
     fuel_spent: u64,
 }
 
-/// What the guest runs in.
+/// The store and handles with which the guest runs.
 struct Sandbox {
     store: Store<Guest>,
     handles: Handles,
-    /// Where the guest says what it has to say beside its answers, if it does.
+    /// The address of the guest's log and panic messages, if it exports one.
     messages: Option<u32>,
-    /// How the engine saw a call end that ended early.
+    /// The engine's view of the last call, if that call was aborted.
     ended: Option<Seen>,
 }
 
-/// An early end as this node's engine tells it: for the log alone.
+/// The engine's description of an aborted call. It is used only for this node's log.
 struct Seen {
     why: String,
-    /// Indexes of the functions that were running, the innermost first.
+    /// The function indexes on the guest's call stack, innermost first.
     running: Vec<u32>,
 }
 
-/// The guest's functions. They lie apart from what they run in, so that a call borrows one: a copy costs about as much as
-/// the way into the guest.
+/// The guest's exported functions. They are stored apart from the sandbox so that a call can borrow one, because
+/// cloning one costs about as much as entering the guest.
 struct Functions {
     abi_version: TypedFunc<(), i32>,
     buffer: TypedFunc<u32, u32>,
@@ -50,11 +50,11 @@ struct Functions {
     migrate: TypedFunc<(u32, u32), i64>,
 }
 
-/// How a call into the guest ended, when not with a result.
+/// The reason that a call into the guest returned no result.
 enum Ending {
-    /// For a reason that is the same on every node.
+    /// A deterministic trap, which is the same on every node.
     Trap(Trap),
-    /// For one that is this node's alone.
+    /// An engine failure that is specific to this node.
     Engine(String),
 }
 
@@ -65,10 +65,11 @@ impl Ending {
 }
 
 impl Instance {
-    /// A fresh instance, with its start function run.
+    /// Creates an instance and runs its start function.
     ///
     /// # Errors
-    /// This machine could not make it, or it trapped on the way although it did not when it was tried.
+    /// Fails if this machine cannot create the instance, or if the start function traps although it passed the
+    /// self-test.
     pub(crate) fn fresh(module: &Module) -> Result<Instance, CallError> {
         Instance::start(module).map_err(|ending| match ending {
             Ending::Engine(text) => CallError::Engine(text),
@@ -78,10 +79,10 @@ impl Instance {
         })
     }
 
-    /// Tries what can be tried before there is any command.
+    /// Runs the checks that need no command: instantiation, `abi_version` and `buffer`.
     ///
     /// # Errors
-    /// The module is not what it should be, or this machine cannot run it.
+    /// Fails if the module is invalid, or if this machine cannot run it.
     pub(super) fn self_test(module: &Module) -> Result<(), PrepareError> {
         let failed = |what: &str, ending: Ending| match ending {
             Ending::Engine(text) => PrepareError::Engine(format!("{what} failed: {text}")),
@@ -110,13 +111,13 @@ impl Instance {
         Ok(())
     }
 
-    /// Makes a call, with fuel and depth of its own.
+    /// Runs a call with a full fuel and depth budget.
     ///
     /// # Errors
-    /// This machine could not run it; never for anything that the guest did.
+    /// Fails only if this machine cannot run the call, and never because of the guest's behavior.
     pub(crate) fn call(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<CallOutcome, CallError> {
         let outcome = self.outcome(call, context);
-        // What a guest that trapped still held in its locals is not known, so the whole budget counts as spent.
+        // After a trap, the fuel cached in the guest's locals is unknown, so the whole budget counts as spent.
         let left = outcome.as_ref().map_or(0, |(_, left)| *left);
         self.fuel_spent = limits::FUEL_MAX.saturating_sub(left.try_into().unwrap_or(0));
         match outcome {
@@ -126,12 +127,12 @@ impl Instance {
         }
     }
 
-    /// Fuel that the last call spent: all of it if it trapped.
+    /// Returns the fuel that the last call consumed, which is the whole budget if it trapped.
     pub(crate) fn fuel_spent(&self) -> u64 {
         self.fuel_spent
     }
 
-    /// What is to be told of the last call, which had that outcome.
+    /// Returns the diagnostics of the last call, whose outcome was `outcome`.
     pub(crate) fn told(&mut self, outcome: &CallOutcome, module: &Module) -> Told {
         let sandbox = &mut self.sandbox;
         let memory = sandbox.handles.memory.data(&sandbox.store);
@@ -156,7 +157,7 @@ impl Instance {
         }
     }
 
-    /// A done or refused call, and the fuel that is left of its budget.
+    /// Runs a call, and returns its reply or refusal with the remaining fuel.
     fn outcome(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, i64), Ending> {
         let Instance {
             sandbox,
@@ -236,7 +237,7 @@ impl Instance {
 }
 
 impl Sandbox {
-    /// Gives the guest the whole budget of a call.
+    /// Resets the guest's fuel to the full budget of a call.
     fn refuel(&mut self) -> Result<(), Ending> {
         let fuel = Val::I64(limits::FUEL_MAX as i64);
         self.handles.budget.set(&mut self.store, fuel).map_err(Ending::engine)
@@ -249,8 +250,8 @@ impl Sandbox {
         }
     }
 
-    /// Calls one of the guest's functions with the whole depth and what is left of the fuel, and gives what is left of it
-    /// after the call.
+    /// Calls a guest function with the full depth budget and the remaining fuel. Returns its result and the fuel that
+    /// remains afterwards.
     fn enter<P: WasmParams, R: WasmResults>(
         &mut self,
         function: &TypedFunc<P, R>,
@@ -263,14 +264,14 @@ impl Sandbox {
             Err(error) => return Err(self.why(error)),
         };
         let left = self.left().map_err(Ending::Engine)?;
-        // The last stretch of code before the return may have overdrawn the budget.
+        // The code between the last check and the return may have exceeded the budget.
         if left < 0 {
             return Err(Ending::Trap(Trap::Fuel));
         }
         Ok((results, left))
     }
 
-    /// Why a call ended early, as the meter documents it.
+    /// Determines why a call was aborted, following the rules in the meter's documentation.
     fn why(&mut self, error: wasmtime::Error) -> Ending {
         let running = error.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::frames);
         self.ended = Some(Seen {
@@ -284,7 +285,7 @@ impl Sandbox {
         }
         let trap = error.downcast_ref::<wasmtime::Trap>().copied();
         if !trap.is_some_and(is_guests_own) && !error.is::<Ended>() {
-            // Without the functions that were running, which an error of a call says first.
+            // Use only the trap's message, because the call's error starts with a backtrace.
             return trap.map_or_else(|| Ending::engine(error), |trap| Ending::Engine(trap.to_string()));
         }
         let Val::I32(depth) = self.handles.depth.get(&mut self.store) else {
@@ -298,12 +299,12 @@ impl Sandbox {
         }
     }
 
-    /// Why the guest says that it panicked.
+    /// Returns the guest's panic message, if it recorded one.
     fn panic(&self) -> Option<String> {
         messages::panic(self.handles.memory.data(&self.store), self.messages?)
     }
 
-    /// Writes a call's input where the guest made room for it.
+    /// Writes a call's input to the buffer that the guest allocated.
     fn fill(&mut self, pointer: u32, input: &Input<'_>) -> Result<(), Ending> {
         let start = pointer as usize;
         let room = start
@@ -317,7 +318,7 @@ impl Sandbox {
     }
 }
 
-/// Finds an instance's exports.
+/// A helper for looking up an instance's exports.
 struct Exported<'s> {
     instance: wasmtime::Instance,
     store: &'s mut Store<Guest>,
@@ -341,8 +342,8 @@ impl Exported<'_> {
     }
 }
 
-/// Traps that a guest's code can cause by itself. Any other is a limit of the engine's, which only a fault of the host's
-/// lets a guest reach.
+/// Returns whether the guest's own code can cause `trap`. Any other trap is an engine limit, which a guest can reach
+/// only through a host fault.
 fn is_guests_own(trap: wasmtime::Trap) -> bool {
     use wasmtime::Trap;
     matches!(
@@ -358,7 +359,7 @@ fn is_guests_own(trap: wasmtime::Trap) -> bool {
     )
 }
 
-/// A module whose own segments do not fit traps when it is instantiated, on every node.
+/// Classifies an instantiation error. A module whose segments are out of bounds traps at instantiation on every node.
 fn not_instantiated(error: wasmtime::Error) -> Ending {
     match error.downcast_ref::<wasmtime::Trap>() {
         Some(trap) if is_guests_own(*trap) => Ending::Trap(Trap::Guest),
@@ -366,7 +367,7 @@ fn not_instantiated(error: wasmtime::Error) -> Ending {
     }
 }
 
-/// An answer within the limit.
+/// Copies a reply if it is within the size limit.
 fn bounded(answer: &[u8]) -> Result<Bytes, Ending> {
     crate::reply::bounded(answer)
         .map(Bytes::copy_from_slice)

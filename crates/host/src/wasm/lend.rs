@@ -1,10 +1,10 @@
-//! Lends a command's [`Context`] to the host functions of the guest that runs it.
+//! Lends a command's [`Context`] to the host functions of the guest that runs the command.
 //!
-//! A guest's store can only hold what lives for ever, and a context lives for one call. So the context waits in a slot of
-//! the calling thread while the guest runs, and host functions, which the engine calls on the same thread, borrow it
-//! from there. [`lend`] is the only way in, and what it lends is out again before it returns or unwinds.
+//! A guest's store can hold only `'static` data, but a context lives for one call. The context is therefore placed in a
+//! thread-local slot while the guest runs. The engine calls host functions on the same thread, and they borrow the
+//! context from that slot. Only [`lend`] fills the slot, and it restores the slot before it returns or unwinds.
 //!
-//! This is the crate's only unsafe code.
+//! This is the crate's only unsafe code in release builds.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
@@ -12,35 +12,36 @@ use std::ptr::NonNull;
 
 use machine::Context;
 
-/// A context whose lifetime was left out; [`lend`] keeps to it by scope.
+/// A context pointer with its lifetime erased. [`lend`] enforces the real lifetime by scope.
 type Lent = NonNull<dyn Context + 'static>;
 
 thread_local! {
-    /// What is lent on this thread and not borrowed just now.
+    /// The context that is lent on this thread, unless it is currently borrowed.
     static SLOT: Cell<Option<Lent>> = const { Cell::new(None) };
 }
 
-/// Runs `call`, during which [`borrow`] on this thread gives `context`.
+/// Runs `call`. While it runs, [`borrow`] on this thread yields `context`.
 pub(super) fn lend<R>(context: &mut dyn Context, call: impl FnOnce() -> R) -> R {
-    // SAFETY: only the lifetime in the type changes. The pointer is put into this thread's slot, from which nobody but
-    // this module can take it; `_restore` takes it out again before this function ends in any way, and until then the
-    // exclusive borrow that `context` is lasts and is not used here. `Restore` values never leave this module, so they
-    // cannot be leaked, and no future is polled in between, so the slot cannot outlive the borrow on another thread.
+    // SAFETY: The transmute changes only the lifetime. The pointer is stored in this thread's slot, which only this
+    // module can access. `_restore` removes it before this function returns or unwinds, and until then the exclusive
+    // borrow `context` stays alive and is not otherwise used. `Restore` values never leave this module, so they cannot
+    // be leaked. No future is polled in between, so the slot cannot outlive the borrow on another thread.
     let lent: Lent = unsafe { std::mem::transmute::<NonNull<dyn Context + '_>, Lent>(NonNull::from(context)) };
     let _restore = Restore(SLOT.replace(Some(lent)));
     call()
 }
 
-/// Runs `use_it` with the context that is lent on this thread; `None` if none is, or if it is borrowed already.
+/// Runs `use_it` with the context that is lent on this thread. Returns `None` if no context is lent, or if it is
+/// already borrowed.
 pub(super) fn borrow<R>(use_it: impl FnOnce(&mut dyn Context) -> R) -> Option<R> {
     let mut lent = SLOT.take()?;
     let _restore = Restore(Some(lent));
-    // SAFETY: the slot was filled by a `lend` further up this thread's stack, so what it points to is alive and that
-    // `lend` holds its exclusive borrow. The slot is empty while `use_it` runs, so no second borrow can come to be.
+    // SAFETY: A `lend` call further up this thread's stack filled the slot, so the context is alive and that call holds
+    // its exclusive borrow. The slot is empty while `use_it` runs, so there can be no second borrow.
     Some(use_it(unsafe { lent.as_mut() }))
 }
 
-/// Puts the slot back into the state that it had, also when the stack unwinds.
+/// A guard that restores the slot's previous value, even during unwinding.
 struct Restore(Option<Lent>);
 
 impl Drop for Restore {

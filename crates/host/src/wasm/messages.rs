@@ -1,17 +1,17 @@
-//! What a guest says beside its answer. A module may export an immutable `i32` global `app_1_messages`, the address of four
-//! numbers of 32 bits, least byte first: where the lines lie that the call logged, and their bytes; where the text of its
-//! panic lies, and its bytes. The host reads them once the call is over, and never writes there.
+//! A guest's log lines and panic message. A module may export an immutable `i32` global named `app_1_messages`. It is
+//! the address of four little-endian 32-bit integers: the pointer and length of the lines that the call logged, and the
+//! pointer and length of its panic message. The host reads them after the call, and never writes to them.
 
 use wasmtime::{ExternType, Module, ModuleExport, Mutability, ValType};
 
-/// Name of the export.
+/// The name of the exported global.
 const EXPORT: &str = "app_1_messages";
-/// Bytes of a panic's text that are read.
+/// The maximum number of bytes read from a panic message.
 const PANIC_BYTES_MAX: u32 = 1 << 10;
-/// Bytes of lines that are read.
+/// The maximum number of bytes read from the log lines.
 const LINES_BYTES_MAX: u32 = 64 << 10;
 
-/// Where a module says that its messages lie, if it does.
+/// Returns the module's messages export, if it has a valid one.
 pub(super) fn find(module: &Module) -> Option<ModuleExport> {
     let ExternType::Global(global) = module.get_export(EXPORT)? else {
         return None;
@@ -20,19 +20,19 @@ pub(super) fn find(module: &Module) -> Option<ModuleExport> {
     is_address.then(|| module.get_export_index(EXPORT)).flatten()
 }
 
-/// The lines that the last call logged.
+/// Returns the lines that the last call logged.
 pub(super) fn lines(memory: &[u8], address: u32) -> Option<String> {
     text(memory, address, LINES_BYTES_MAX)
 }
 
-/// Why the last call panicked, in one line: the same on every node, as the guest's memory is.
+/// Returns the last call's panic message as a single line. It is the same on every node, because guest memory is.
 pub(super) fn panic(memory: &[u8], address: u32) -> Option<String> {
     let text = text(memory, address.checked_add(8)?, PANIC_BYTES_MAX)?;
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     Some(line).filter(|line| !line.is_empty())
 }
 
-/// The text whose place and length stand at `address`, if there is one.
+/// Reads the string whose pointer and length are stored at `address`. Returns `None` if it is empty or out of bounds.
 fn text(memory: &[u8], address: u32, bytes_max: u32) -> Option<String> {
     let head = memory.get(address as usize..)?.get(..8)?;
     let (start, length) = head.split_at(4);

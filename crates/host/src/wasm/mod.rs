@@ -1,7 +1,8 @@
-//! Applications that are WASM modules.
+//! Applications that are WebAssembly modules.
 //!
-//! The way of a module: [`meter`] checks it and writes fuel and depth into its code; [`module`] compiles what came of it
-//! and tries it once; [`instance`] is one fresh copy of it at work; [`imports`] are the host functions that it calls.
+//! [`meter`] validates a module and instruments it to count fuel and call depth. [`module`] compiles the instrumented
+//! code and runs a self-test. [`instance`] is one running instance of a module, and [`imports`] contains the host
+//! functions that it can call.
 
 mod abi;
 mod cache;
@@ -32,10 +33,10 @@ pub(crate) use module::Module;
 
 use meter::Policy;
 
-/// Elements that a guest's table of functions may have.
+/// The maximum number of elements in a guest's function table.
 const TABLE_ELEMENTS_MAX: u32 = 65_536;
 
-/// What a module may be. Part of meter number 1.
+/// Returns the limits that a module must satisfy. They are part of meter version 1.
 fn policy() -> Policy {
     Policy {
         module_bytes_max: limits::MODULE_BYTES_MAX,
@@ -45,7 +46,7 @@ fn policy() -> Policy {
     }
 }
 
-/// Writes the meter into a module, or says why the module is refused.
+/// Instruments a module with the meter, or returns the reason that the module is rejected.
 pub(crate) fn instrument(module: &[u8]) -> Result<Vec<u8>, meter::Error> {
     meter::instrument(module, &policy(), costs::IMPORTS, costs::EXPORTS).map(|instrumented| instrumented.bytes)
 }

@@ -8,15 +8,15 @@ use super::names::Names;
 use super::{Instance, instrument, messages};
 use crate::PrepareError;
 
-/// A module with the meter in it, compiled, tried, and ready to be instantiated.
+/// An instrumented, compiled and self-tested module that is ready to instantiate.
 pub(crate) struct Module {
-    /// The engine it is compiled for.
+    /// The engine for which the module was compiled.
     pub(super) engine: Engine,
-    /// Everything about an instance that can be done beforehand.
+    /// The module with its imports already resolved, for fast instantiation.
     pub(super) pre: InstancePre<Guest>,
-    /// Where its exports are.
+    /// The locations of the module's exports.
     pub(super) exports: Exports,
-    /// What its functions are called, for telling where it trapped.
+    /// Function names, for backtraces.
     pub(super) names: Names,
     instrumented: Digest,
 }
@@ -36,10 +36,10 @@ pub(super) struct Exports {
 }
 
 impl Module {
-    /// Brings a module as its author gave it all the way to readiness.
+    /// Instruments, compiles and self-tests an uploaded module.
     ///
     /// # Errors
-    /// It is refused, does not compile, or fails its self-test.
+    /// Fails if the module is invalid, does not compile, or fails its self-test.
     pub(crate) fn prepare(source: &[u8]) -> Result<Module, PrepareError> {
         let instrumented = instrument(source)?;
         let engine = Engine::shared().map_err(PrepareError::Engine)?;
@@ -49,10 +49,10 @@ impl Module {
         Ok(module)
     }
 
-    /// Compiles a module that has the meter in it.
+    /// Compiles an instrumented module.
     ///
     /// # Errors
-    /// It does not compile.
+    /// Fails if the module does not compile.
     pub(super) fn compile(engine: &Engine, instrumented: &[u8]) -> Result<Module, PrepareError> {
         let failed = |error: wasmtime::Error| PrepareError::Compile(format!("{error:#}"));
         #[cfg(debug_assertions)]
@@ -87,7 +87,7 @@ impl Module {
         })
     }
 
-    /// The digest of the module with the meter in it, to be compared between nodes.
+    /// Returns the digest of the instrumented module, which nodes compare.
     pub(crate) fn instrumented(&self) -> Digest {
         self.instrumented
     }

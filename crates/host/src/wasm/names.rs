@@ -1,18 +1,18 @@
-//! The names of a module's functions, for telling where it trapped.
+//! The names of a module's functions, for backtraces of traps.
 
 use wasmparser::{BinaryReader, Name, NameSectionReader, Parser, Payload};
 
-/// Functions that are told of one trap.
+/// The maximum number of frames reported for a trap.
 const FUNCTIONS_TOLD_MAX: usize = 8;
-/// How the names of functions begin that stand between a panic and the code that panicked.
+/// Name prefixes of the runtime functions between a panic and the code that panicked.
 const MACHINERY: [&str; 5] = ["core::", "std::", "alloc::", "__rust", "rust_"];
 
-/// The section with the names, as the module has it; empty where it was stripped.
+/// The module's raw `name` section, which is empty if the module was stripped.
 #[derive(Default)]
 pub(super) struct Names(Box<[u8]>);
 
 impl Names {
-    /// Those of a module as its author gave it.
+    /// Extracts the names from an uploaded module.
     pub(super) fn of(source: &[u8]) -> Names {
         let mut sections = Parser::new(0).parse_all(source).map_while(Result::ok);
         let names = sections.find_map(|payload| match payload {
@@ -22,7 +22,8 @@ impl Names {
         Names(names.unwrap_or_default())
     }
 
-    /// The functions that were running, the innermost first, by their indexes, which the meter leaves as they are.
+    /// Resolves a call stack, innermost first, to function names, skipping the leading runtime frames. The indexes are
+    /// valid for the original module because instrumentation preserves them.
     pub(super) fn functions(&self, running: &[u32]) -> Vec<String> {
         let names: Vec<String> = running.iter().map(|index| self.function(*index)).collect();
         let is_machinery = |name: &String| {

@@ -1,4 +1,4 @@
-//! Small guests in text form, run as the machine runs them.
+//! Tests with small guests in WebAssembly text format, called as the state machine calls them.
 
 mod imports;
 mod instances;
@@ -13,16 +13,17 @@ use machine::{Applications, Call, CallError, CallOutcome, Code, Digest, MeterNum
 use crate::testing::Memory;
 use crate::{Host, PrepareError, Registry};
 
-/// Where the guests of these tests lay their answers: a byte for the kind, then the answer.
+/// The address at which test guests store their output: one status byte, followed by the reply.
 const ANSWER: &str = "40000";
 
-/// A guest whose `apply` is `body`, with the parameters `$in` and `$len` and locals `$i` and `$n`. Names lie at 0 (`t`), 1
-/// (`s`), 2 (`broken`), 8 (`nope`) and 12 (not UTF-8); with a command of one letter the payload begins at 1029.
+/// Returns a guest whose `apply` is `body`, with parameters `$in` and `$len` and locals `$i` and `$n`. Names are stored
+/// at addresses 0 (`t`), 1 (`s`), 2 (`broken`), 8 (`nope`) and 12 (invalid UTF-8). For a one-letter command name, the
+/// payload starts at 1029.
 fn guest(body: &str) -> String {
     guest_with(body, "")
 }
 
-/// The same with more fields.
+/// Like [`guest`], with additional module fields.
 fn guest_with(body: &str, fields: &str) -> String {
     format!(
         r#"(module
@@ -89,7 +90,7 @@ impl Ready {
     }
 }
 
-/// What `body` comes to in a fresh instance.
+/// Runs `body` in a new instance.
 fn run(body: &str, payload: &[u8], memory: &mut Memory) -> CallOutcome {
     Ready::new(&guest(body)).apply(payload, memory)
 }
@@ -142,12 +143,12 @@ fn done(answer: impl AsRef<[u8]>) -> CallOutcome {
     CallOutcome::Done(bytes::Bytes::copy_from_slice(answer.as_ref()))
 }
 
-/// The answer of a guest's `$count`.
+/// Returns the outcome of a guest's `$count` after `calls` calls.
 fn counted(calls: u32) -> CallOutcome {
     done(calls.to_le_bytes())
 }
 
-/// Rows for tests: `a`, `b`, `c`, each with two bytes.
+/// Returns a context with the rows `a`, `b` and `c`, each with a two-byte document.
 fn three_rows() -> Memory {
     let mut memory = Memory::default();
     for key in ["a", "b", "c"] {

@@ -1,4 +1,5 @@
-//! Who has asked for an entry: it is checked once more where the entry is applied, and told to whoever reads the audit.
+//! Entries that record their requester. Apply checks the requester's permission again and writes the request to the
+//! audit stream.
 
 use super::{ANONYMOUS, Access, Caller, ChangeAccess, Permission, Right, TokenId, Wish, wish};
 use crate::codec::{Codec, Error, Reader};
@@ -7,31 +8,32 @@ use crate::machine::Machine;
 use crate::refusal::refused;
 use crate::{Body, Cause, Decision, EVENT_VERSION_FIRST, Feature, Index, Outcome, RequestView, StateTxn, record};
 
-/// The stream that says who has asked for what. An application's begin with its name and a dot.
+/// The name of the audit stream. It cannot collide with an application's streams, whose names start with the
+/// application's name and a dot.
 pub const AUDIT_STREAM: &str = "audit";
-/// Bytes that it keeps of each text of a request that was refused.
+/// The maximum length, in bytes, of each string in the audit record of a rejected request.
 const REFUSED_BYTES_MAX: usize = 300;
 
-/// Who asks for an entry, and from where.
+/// The client that requested an entry, and its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asker {
-    /// Who; none: whoever it is has shown no credentials.
+    /// The client's identity, or `None` if it is anonymous.
     pub caller: Option<Caller>,
-    /// The address that the node saw, for people.
+    /// The client's address as seen by the receiving node. Informational only.
     pub from: String,
 }
 record!(Asker { caller, from });
 
-/// An entry that somebody has asked for.
+/// An entry body together with its requester.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
-    /// Who.
+    /// The requester.
     pub by: Asker,
-    /// For what.
+    /// The requested operation.
     pub body: Body,
 }
 
-/// Boxed as one, since next to no entry has an asker.
+/// The whole struct is boxed because very few entries have a requester.
 impl Codec for Box<Asked> {
     fn encode(&self, out: &mut Vec<u8>) {
         self.by.encode(out);
@@ -50,7 +52,7 @@ impl Codec for Box<Asked> {
 }
 
 impl Body {
-    /// With whoever asked for it.
+    /// Attaches the requester to this body, unless it already has one.
     #[must_use]
     pub fn asked_by(self, by: Asker) -> Body {
         match self {
@@ -59,7 +61,7 @@ impl Body {
         }
     }
 
-    /// What is to be done, and who has asked for it.
+    /// Splits the body into its requester, if any, and the operation.
     #[must_use]
     pub fn apart(self) -> (Option<Asker>, Body) {
         match self {
@@ -68,28 +70,31 @@ impl Body {
         }
     }
 
-    /// Whether the audit tells of it: not of what clients do all the time, nor of the pieces of something larger.
+    /// Returns whether the entry is audited. Routine client traffic and module chunks are not.
     fn is_told(&self) -> bool {
         !self.is_clients() && !matches!(self, Body::ModuleChunk(_))
     }
 }
 
 impl Machine {
-    /// The refusal of what whoever asks may not ask for. The node that was asked may have known less than the log does.
+    /// Returns a rejection if the requester lacks the permission for `body`. The receiving node may have checked it
+    /// against outdated roles.
     pub(crate) fn may_not(&self, by: &Asker, body: &Body) -> Option<Decision> {
-        // The first says itself who may. The second has taken effect as soon as it was committed: the node that was asked has judged it.
+        // `Recover` does its own permission check. `SkipEntry` takes effect as soon as it is committed, so only the
+        // receiving node can authorize it.
         if matches!(body, Body::ChangeAccess(ChangeAccess::Recover) | Body::SkipEntry(_)) {
             return None;
         }
         let access = &self.catalog.cluster.access;
         let wish = body.wish(&self.catalog);
-        // Who may do what is for administrators to say from the start: else anybody could lock out all others.
+        // Access changes require an administrator even before permissions are enforced. Otherwise, any client could
+        // lock out all others.
         let counts = access.required || matches!(body, Body::ChangeAccess(_));
         let is_refused = counts && !access.judge(by.caller.as_ref(), &wish).is_yes();
         is_refused.then(|| refused("permission_denied", wish::denied(by.name(), &wish)))
     }
 
-    /// What becomes of a command that whoever asks may not send.
+    /// Returns the failure outcome of a command if its caller lacks the permission to send it.
     pub(crate) fn denied(&self, request: &RequestView<'_>) -> Option<Outcome> {
         let access = &self.catalog.cluster.access;
         if !access.required {
@@ -110,7 +115,8 @@ impl Machine {
         self.catalog.permission_to_send(caller, names, request.payload)
     }
 
-    /// Tells the audit what was asked for, and what came of it. In words that stay: nodes compare them.
+    /// Appends a request and its outcome to the audit stream. The format must not change, because nodes compare these
+    /// bytes.
     pub(crate) fn tell_audit(&mut self, index: Index, by: &Asker, told: &str, txn: &mut dyn StateTxn) {
         let mut value = format!("{{\"index\":{index},\"by\":{}", quoted(by.name()));
         let token = by.caller.as_ref().and_then(|caller| caller.token);
@@ -123,7 +129,8 @@ impl Machine {
         self.emit(&stream, (None, value.as_bytes()), EVENT_VERSION_FIRST, txn);
     }
 
-    /// What the audit will tell of an entry, looked at before it changes anything: none for what it does not tell.
+    /// Describes an entry for the audit stream, or returns `None` if the entry is not audited. Must be called before
+    /// the entry changes any state.
     pub(crate) fn to_tell(&self, body: &Body) -> Option<Told> {
         body.is_told().then(|| Told {
             entry: body.name(),
@@ -133,7 +140,7 @@ impl Machine {
     }
 }
 
-/// What becomes of a command in the session of somebody else.
+/// Returns the outcome of a command that was sent in another principal's session.
 pub(crate) fn anothers_session(request: &RequestView<'_>) -> Outcome {
     let wish = Wish::within(Right::Send, request.application, request.command);
     no_right(request.caller.as_deref(), &wish)
@@ -146,7 +153,7 @@ fn no_right(caller: Option<&Caller>, wish: &Wish<'_>) -> Outcome {
     Outcome::Failed(Cause::Denied { name, wish }.into())
 }
 
-/// What was asked for.
+/// The description of a request in the audit stream.
 pub(crate) struct Told {
     entry: &'static str,
     right: String,
@@ -154,7 +161,8 @@ pub(crate) struct Told {
 }
 
 impl Told {
-    /// With what came of it, as a part of a JSON object. What was refused may be any text, and is cut short.
+    /// Formats the request and its outcome as JSON object members. The strings of a rejected request are unvalidated,
+    /// so they are truncated.
     pub(crate) fn ended(&self, decision: &Decision) -> String {
         let (outcome, bytes_max) = match decision {
             Decision::Refused { code, .. } => (format!("refused\",\"code\":\"{code}"), REFUSED_BYTES_MAX),
@@ -174,7 +182,7 @@ impl Told {
 }
 
 impl Asker {
-    /// The principal's name.
+    /// Returns the principal's name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.caller.as_ref().map_or(ANONYMOUS, |caller| &caller.name)
@@ -182,7 +190,8 @@ impl Asker {
 }
 
 impl Access {
-    /// Whether whoever asks would still be able to say who may do what. A cluster in which nobody could would be lost.
+    /// Returns whether the caller can still administer the cluster after the token `but` is revoked. A cluster without
+    /// an administrator would be locked.
     pub(super) fn still_has(&self, by: Option<&Caller>, but: Option<TokenId>) -> bool {
         let is_its_own = but.is_some() && by.is_some_and(|caller| caller.token == but);
         !is_its_own && self.judge(by, &Wish::to(Right::Administer)).is_yes()

@@ -1,4 +1,4 @@
-//! Changes of who may do what.
+//! Changes to roles, role assignments and tokens.
 
 use std::collections::BTreeSet;
 
@@ -8,74 +8,51 @@ use crate::manifest::is_name;
 use crate::refusal::refused;
 use crate::{Catalog, Decision, Digest, Index, TimeMs, limits};
 
-/// What is to be changed.
+/// A change to the access control state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeAccess {
-    /// A role of the cluster's own is to let its holders do that, and no more.
+    /// Creates a custom role, or replaces its grants.
     SetRole {
-        /// Its name.
+        /// The role's name.
         role: String,
-        /// What.
+        /// The complete set of grants.
         grants: BTreeSet<Grant>,
     },
-    /// It is no role any more.
+    /// Removes a custom role and its assignments.
     RemoveRole {
-        /// Its name.
+        /// The role's name.
         role: String,
     },
-    /// Somebody gets a role.
-    Give {
-        /// Who.
-        to: Holder,
-        /// Which.
-        role: String,
-    },
-    /// Somebody loses one.
-    Take {
-        /// Who.
-        from: Holder,
-        /// Which.
-        role: String,
-    },
-    /// There is a token, and whose it is gets these roles.
+    /// Assigns a role.
+    Give { to: Holder, role: String },
+    /// Removes a role assignment.
+    Take { from: Holder, role: String },
+    /// Adds a token, and assigns roles to its principal.
     AddToken {
-        /// Whose.
+        /// The principal that the token authenticates.
         principal: String,
-        /// SHA-256 of its text.
+        /// The SHA-256 hash of the token.
         hash: Digest,
-        /// From when on it is not taken.
+        /// The expiry time, if any.
         expires: Option<TimeMs>,
-        /// Roles for the principal, beside those that it has.
+        /// Roles to assign to the principal, in addition to its current ones.
         roles: BTreeSet<String>,
         /// See [`Token::scram`].
         scram: ScramKeys,
     },
-    /// A token is not taken any more.
-    RevokeToken {
-        /// Which.
-        token: TokenId,
-    },
-    /// From now on whoever shows no credentials has only what it was given, or everything again.
+    /// Revokes a token.
+    RevokeToken { token: TokenId },
+    /// Enables or disables the enforcement of permissions.
     Require {
-        /// The first.
+        /// Whether permissions are enforced. If not, anonymous clients have full access.
         credentials: bool,
     },
-    /// The owner of a voter's data says that nobody has an administrator's credentials any more.
+    /// A report by the owner of a voter's data directory that all administrator credentials are lost.
     Recover,
-    /// Somebody gets one grant, in [a role of its own](Holder::own_role).
-    Allow {
-        /// Who.
-        to: Holder,
-        /// What.
-        grant: Grant,
-    },
-    /// That is taken back.
-    Disallow {
-        /// Who.
-        to: Holder,
-        /// What.
-        grant: Grant,
-    },
+    /// Adds one grant to [the holder's own role](Holder::own_role).
+    Allow { to: Holder, grant: Grant },
+    /// Removes one grant from the holder's own role.
+    Disallow { to: Holder, grant: Grant },
 }
 crate::variants!(ChangeAccess {
     1 SetRole { role, grants },
@@ -90,10 +67,10 @@ crate::variants!(ChangeAccess {
     10 Disallow { to, grant },
 });
 
-/// Why not: a code, and for people.
+/// A rejection: an error code and a message.
 type No = (&'static str, String);
 
-/// Does it, or says why not.
+/// Applies an access change, or rejects it and leaves the state unchanged.
 pub(crate) fn change(
     catalog: &mut Catalog,
     (index, time): (Index, TimeMs),
@@ -123,7 +100,7 @@ pub(crate) fn change(
         after.reclaimed = false;
     }
     let is_lost = match is_owner {
-        // Whoever owns a member's data makes the first administrator, and is none itself.
+        // An owner creates the first administrator, but is not an administrator itself.
         true => after.required && !after.has_administrator(),
         false => is_begun && !after.still_has(by.caller.as_ref(), revoked),
     };
@@ -143,7 +120,8 @@ pub(crate) fn change(
     Decision::Done { index }
 }
 
-/// Whoever has root on a majority of the voters could write into the log whatever it wants: it may as well be asked for.
+/// Records an owner's recovery request. A majority is sufficient, because root access to a majority of the voters
+/// already allows writing arbitrary log entries.
 fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Asker) -> Decision {
     let voters = &catalog.voters;
     let owned = by.caller.as_ref().and_then(|caller| caller.owner);
@@ -219,7 +197,7 @@ impl Access {
                 }
                 self.required = credentials;
             }
-            // That is no change of what is here.
+            // `recover` handles this request.
             ChangeAccess::Recover => {}
         }
         Ok(())
@@ -277,7 +255,8 @@ impl Access {
     }
 }
 
-/// Names come from certificates and identity providers too, which have their own idea of them.
+/// Validates a principal or group name. The rules are lenient because names also come from certificates and identity
+/// providers.
 pub(super) fn check_principal(name: &str) -> Result<(), No> {
     let is_sound = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
     if !is_sound || name == OWNER {
@@ -295,7 +274,7 @@ fn unknown_role(role: &str) -> No {
 }
 
 impl Catalog {
-    /// Whether somebody may do something now.
+    /// Returns whether the caller may perform the action now.
     #[must_use]
     pub fn allows(&self, caller: Option<&super::Caller>, wish: &Wish<'_>) -> bool {
         self.cluster.access.allows(caller, wish)

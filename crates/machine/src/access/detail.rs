@@ -1,13 +1,13 @@
-//! What exactly was asked for, as the audit tells it. Nodes compare these words: none of them is ever changed.
+//! Request details for the audit stream. Nodes compare these strings, so they must never change.
 
 use super::ChangeAccess;
 use crate::{Body, Catalog, Security, Step, TokenId};
 
-/// Grants, roles or authorities that are told of one entry.
+/// The maximum number of grants, roles or CAs listed in one audit record.
 const TOLD_MAX: usize = 32;
 
 impl Body {
-    /// In a few words; none where the kind of the entry says it all.
+    /// Returns a short description of the request, or an empty string if the entry's kind is sufficient.
     pub(super) fn detail(&self, catalog: &Catalog) -> String {
         match self {
             Body::PlanApplication(plan) => version(&plan.manifest),

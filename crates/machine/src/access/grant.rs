@@ -1,4 +1,4 @@
-//! What a role lets its holders do.
+//! Rights, grants and the built-in roles.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,28 +8,28 @@ use super::Wish;
 use crate::codec::{Codec, Error, Reader};
 use crate::{limits, numbered, record};
 
-/// Kinds of what can be asked for.
+/// A category of actions that a grant can permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Right {
-    /// See how the cluster is: status, applications, changes, settings. Whoever has any right has this.
+    /// View the status, applications, changes and settings. Every other right implies this one.
     See,
     /// Read rows of an application's tables.
     Read,
-    /// Ask an application's queries.
+    /// Run an application's queries.
     Query,
     /// Send an application's commands.
     Send,
     /// Read a stream.
     Follow,
-    /// Move a stream's consumers.
+    /// Set the positions of a stream's consumers.
     Consume,
     /// Install, upgrade and remove an application.
     Change,
-    /// Run the cluster: members, level, settings, backups, migrations.
+    /// Operate the cluster: members, level, settings, backups and migrations.
     Operate,
-    /// Say who may do what, and read who did.
+    /// Manage roles and tokens, and read the audit stream.
     Administer,
-    /// Say who asks, for requests that are passed on.
+    /// Forward requests on behalf of another principal.
     Vouch,
     /// Write to a plain topic.
     Produce,
@@ -55,7 +55,7 @@ numbered!(Right {
 });
 
 impl Right {
-    /// All of them.
+    /// All rights.
     pub const ALL: [Right; 13] = [
         Right::See,
         Right::Read,
@@ -72,7 +72,7 @@ impl Right {
         Right::Manage,
     ];
 
-    /// Its stable name.
+    /// Returns the right's stable name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -92,13 +92,14 @@ impl Right {
         }
     }
 
-    /// The one of that name.
+    /// Parses a right from its name.
     #[must_use]
     pub fn read(name: &str) -> Option<Right> {
         Right::ALL.into_iter().find(|right| right.name() == name)
     }
 
-    /// How many names say what it is for: of an application or a stream, and of something in it.
+    /// Returns how many name patterns a grant of this right accepts. The first selects applications or streams, and the
+    /// second selects items within them.
     #[must_use]
     pub fn names(self) -> usize {
         match self {
@@ -109,18 +110,18 @@ impl Right {
     }
 }
 
-/// A name, the beginning of names with a star behind it, or a star alone for all.
+/// A name pattern: an exact name, a prefix followed by `*`, or `*` alone, which matches every name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pattern(String);
 
 impl Pattern {
-    /// For all names.
+    /// Returns the pattern that matches every name.
     #[must_use]
     pub fn any() -> Pattern {
         Pattern("*".to_owned())
     }
 
-    /// Whether a name is meant.
+    /// Returns whether the pattern matches `name`.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         match self.0.strip_suffix('*') {
@@ -129,13 +130,13 @@ impl Pattern {
         }
     }
 
-    /// As it is written.
+    /// Returns the pattern as a string.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// The one that is written so.
+    /// Parses a pattern. Returns `None` if it is invalid.
     #[must_use]
     pub fn read(text: &str) -> Option<Pattern> {
         let name = text.strip_suffix('*').unwrap_or(text);
@@ -157,20 +158,20 @@ impl Codec for Pattern {
     }
 }
 
-/// One thing that a role lets its holders do: `send ledger transfer`, `follow ledger.*`.
+/// One permission in a role, such as `send ledger transfer` or `follow ledger.*`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Grant {
-    /// What kind.
+    /// The category of actions.
     pub right: Right,
-    /// Of which applications or streams.
+    /// The applications or streams that the grant covers.
     pub of: Pattern,
-    /// For which commands, queries, tables or consumers.
+    /// The commands, queries, tables or consumers that the grant covers.
     pub what: Pattern,
 }
 record!(Grant { right, of, what });
 
 impl Grant {
-    /// A right for all names.
+    /// Creates a grant of `right` for every name.
     #[must_use]
     pub fn all(right: Right) -> Grant {
         Grant {
@@ -180,7 +181,7 @@ impl Grant {
         }
     }
 
-    /// Whether it lets that be done.
+    /// Returns whether this grant permits the action.
     #[must_use]
     pub fn covers(&self, wish: &Wish<'_>) -> bool {
         wish.right == Right::See
@@ -193,7 +194,7 @@ impl Grant {
 impl fmt::Display for Grant {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.right.name())?;
-        // What is for all is not named at the end.
+        // Trailing `*` patterns are omitted.
         let patterns = [&self.of, &self.what].into_iter().take(self.right.names());
         let named = match (self.of == Pattern::any(), self.what == Pattern::any()) {
             (_, false) => 2,
@@ -207,18 +208,18 @@ impl fmt::Display for Grant {
     }
 }
 
-/// Why a text is no grant.
+/// An error from parsing a grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnreadGrant {
-    /// It begins with none of the rights.
+    /// The first word is not a known right.
     #[error(
         "{0:?} is no right: there are see, read, query, send, follow, consume, produce, create, manage, change, operate, administer and vouch"
     )]
     Right(String),
-    /// It names more than there is.
+    /// The grant has more patterns than its right accepts.
     #[error("{0:?} names too much: `{1}` takes {2} names behind it")]
     Names(String, &'static str, usize),
-    /// A name cannot be one.
+    /// A pattern is invalid.
     #[error("{0:?} names nothing: write a name of a-z 0-9 - _ and . with a star at its end for all that begin so")]
     Pattern(String),
 }
@@ -251,10 +252,10 @@ impl std::str::FromStr for Grant {
     }
 }
 
-/// The roles that every cluster has.
+/// The names of the built-in roles.
 pub const BUILT_IN: [&str; 7] = ["reader", "client", "author", "operator", "admin", "gateway", "cluster"];
 
-/// What they let their holders do.
+/// Returns the grants of a built-in role, or `None` if `name` is not built in.
 pub(super) fn built_in(name: &str) -> Option<&'static BTreeSet<Grant>> {
     static GRANTS: LazyLock<[BTreeSet<Grant>; BUILT_IN.len()]> = LazyLock::new(|| BUILT_IN.map(grants_of));
     GRANTS.get(BUILT_IN.iter().position(|known| *known == name)?)
@@ -267,7 +268,7 @@ fn grants_of(name: &str) -> BTreeSet<Grant> {
         "client" => &[See, Read, Query, Follow, Send, Consume, Produce],
         "author" => &[See, Read, Query, Follow, Send, Consume, Change, Produce, Create, Manage],
         "operator" => &[See, Read, Query, Follow, Operate, Create, Manage],
-        // It may say who may do what, and not be taken for somebody else.
+        // An administrator manages access, but cannot impersonate other principals.
         "admin" => &[
             See, Read, Query, Follow, Send, Consume, Change, Operate, Administer, Produce, Create, Manage,
         ],

@@ -1,7 +1,7 @@
-//! Who may do what. Roles, whom they are given to, and the hashes of tokens are data in the log; whether somebody is who they say is
-//! found out by the node that was asked.
+//! Authorization. Roles, role assignments and token hashes are replicated through the log. Authentication is done by
+//! the node that receives a request.
 //!
-//! Until somebody requires credentials, everybody may do everything.
+//! Until an administrator requires credentials, every client has full access.
 
 mod asked;
 mod change;
@@ -25,21 +25,21 @@ use crate::codec::{Codec, Error, Reader};
 use crate::json::quoted;
 use crate::{Digest, NodeId, TimeMs, limits, record};
 
-/// What whoever shows no credentials is called.
+/// The principal name of a client that presents no credentials.
 pub const ANONYMOUS: &str = "anonymous";
-/// Whoever has shown the secret of a member's data directory.
+/// The principal name of a client that has presented the secret from a member's data directory.
 pub const OWNER: &str = "owner";
 
-/// Who asks, as the node that was asked has found out.
+/// The identity of a client, as authenticated by the node that received the request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Caller {
     /// The principal's name.
     pub name: String,
-    /// Groups that whoever vouches for it says it belongs to.
+    /// The groups that the identity provider or certificate asserts for the principal.
     pub groups: BTreeSet<String>,
-    /// The token that it has shown, if that is one of the cluster's.
+    /// The token that the client presented, if this cluster issued it.
     pub token: Option<TokenId>,
-    /// The node whose data directory's secret it has shown.
+    /// The node whose data directory secret the client presented.
     pub owner: Option<NodeId>,
 }
 record!(Caller {
@@ -50,12 +50,12 @@ record!(Caller {
 });
 
 impl Caller {
-    /// Bytes that it takes in an entry, about.
+    /// Returns the approximate encoded size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         16 + self.name.len() + self.groups.iter().map(|group| group.len() + 2).sum::<usize>()
     }
 
-    /// Why nobody can be called so; none: somebody can.
+    /// Returns the reason why this identity is invalid, or `None` if it is valid.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         let is_reserved = self.name == ANONYMOUS || self.name == OWNER;
@@ -69,13 +69,13 @@ impl Caller {
         })
     }
 
-    /// As an application is told of it, in JSON.
+    /// Returns the JSON representation that is passed to applications.
     pub(crate) fn told(&self) -> String {
         let groups: Vec<String> = self.groups.iter().map(|group| quoted(group)).collect();
         format!("{{\"name\":{},\"groups\":[{}]}}", quoted(&self.name), groups.join(","))
     }
 
-    /// One of that name alone.
+    /// Creates a caller with only a name.
     #[must_use]
     pub fn named(name: impl Into<String>) -> Caller {
         Caller {
@@ -85,19 +85,19 @@ impl Caller {
     }
 }
 
-/// A token, by the first bytes of its hash: that may be shown.
+/// A token's identifier: the first eight bytes of its hash. It is not secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TokenId(pub u64);
 
 impl TokenId {
-    /// That of the token with this hash.
+    /// Returns the id of the token with this hash.
     #[must_use]
     pub fn of(hash: &Digest) -> TokenId {
         let first = hash.0.first_chunk().copied().unwrap_or_default();
         TokenId(u64::from_be_bytes(first))
     }
 
-    /// The one of that name.
+    /// Parses an id from 16 hexadecimal digits.
     #[must_use]
     pub fn read(name: &str) -> Option<TokenId> {
         let is_whole = name.len() == 16;
@@ -121,18 +121,18 @@ impl Codec for TokenId {
     }
 }
 
-/// What is kept of a token. The token itself is known to whoever has it.
+/// The stored record of a token. Only the token's holder knows the token itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// Whose it is.
+    /// The principal that the token authenticates.
     pub principal: String,
-    /// SHA-256 of its text.
+    /// The SHA-256 hash of the token.
     pub hash: Digest,
-    /// From when on no node takes it, by that node's clock; none: it never expires.
+    /// The expiry time, which each node compares with its own clock. `None` if the token never expires.
     pub expires: Option<TimeMs>,
-    /// When it was made, by log time.
+    /// The log time at which the token was created.
     pub made: TimeMs,
-    /// By which it is known as a password of SCRAM-SHA-256.
+    /// The keys that verify the token when it is used as a SCRAM-SHA-256 password.
     pub scram: ScramKeys,
 }
 record!(Token {
@@ -143,29 +143,23 @@ record!(Token {
     scram
 });
 
-/// What a server keeps of a password (RFC 5802, section 3). Nobody can sign in with these alone.
+/// The keys that a server stores for a password (RFC 5802, section 3). They are not sufficient to authenticate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScramKeys {
-    /// Checks the client's proof.
+    /// The key that verifies the client's proof.
     pub stored: Digest,
-    /// Signs the server's answer.
+    /// The key that signs the server's response.
     pub server: Digest,
 }
 record!(ScramKeys { stored, server });
 
-/// To whom a role is given.
+/// A principal or group to which roles are assigned.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
     /// A principal.
-    Principal {
-        /// Its name.
-        name: String,
-    },
-    /// Whoever belongs to a group.
-    Group {
-        /// Its name.
-        name: String,
-    },
+    Principal { name: String },
+    /// Every member of a group.
+    Group { name: String },
 }
 crate::variants!(Holder {
     1 Principal { name },
@@ -182,7 +176,7 @@ impl std::fmt::Display for Holder {
 }
 
 impl Holder {
-    /// The role that holds what was allowed to this one alone, as Kafka's ACLs do it.
+    /// Returns the name of the role that stores the grants made directly to this holder, such as Kafka ACLs.
     #[must_use]
     pub fn own_role(&self) -> String {
         format!("acl-{}", &Digest::of(&self.to_bytes()).to_string()[..32])
@@ -198,20 +192,22 @@ impl From<&str> for Holder {
     }
 }
 
-/// All that the cluster knows of it.
+/// The cluster's replicated access control state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Access {
-    /// Whether whoever shows no credentials has only what it was given.
+    /// Whether permissions are enforced. If so, anonymous clients have only the roles assigned to them.
     pub required: bool,
-    /// Roles of the cluster's own, beside those that every cluster has.
+    /// Custom roles, in addition to the built-in ones.
     pub roles: BTreeMap<String, BTreeSet<Grant>>,
-    /// Whom roles are given to.
+    /// The roles assigned to each holder.
     pub given: BTreeMap<Holder, BTreeSet<String>>,
-    /// Tokens.
+    /// The tokens that have not been revoked.
     pub tokens: BTreeMap<TokenId, Token>,
-    /// Voters whose owners have said lately that nobody has an administrator's credentials any more.
+    /// The voters whose owners recently reported that all administrator credentials are lost, with the time of each
+    /// report.
     pub claims: BTreeMap<NodeId, TimeMs>,
-    /// A majority of them has: the owner of any makes an administrator anew.
+    /// Whether a majority of the voters made such a report. The owner of any member can then create a new
+    /// administrator.
     pub reclaimed: bool,
 }
 record!(Access {
@@ -223,28 +219,27 @@ record!(Access {
     reclaimed
 });
 
-/// Why somebody may do something.
+/// The result of a permission check, with its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict<'a> {
-    /// A role says so.
+    /// A role permits the action.
     Granted {
-        /// To whom it is given.
+        /// The holder to which the role is assigned.
         to: Holder,
-        /// The role.
         role: &'a str,
-        /// What of it.
+        /// The grant that matched.
         grant: &'a Grant,
     },
-    /// It is the owner of a member's data, and nobody can administer the cluster.
+    /// The caller owns a member's data directory, and the cluster has no usable administrator.
     Owner,
-    /// Nothing says so.
+    /// No role permits the action.
     Denied,
-    /// Its token was revoked.
+    /// The caller's token was revoked.
     Revoked,
 }
 
 impl Verdict<'_> {
-    /// Whether it may.
+    /// Returns whether the action is permitted.
     #[must_use]
     pub fn is_yes(&self) -> bool {
         match self {
@@ -255,7 +250,7 @@ impl Verdict<'_> {
 }
 
 impl Access {
-    /// The grants of a role; none: there is no such role.
+    /// Returns the grants of a role, or `None` if the role does not exist.
     #[must_use]
     pub fn role(&self, name: &str) -> Option<&BTreeSet<Grant>> {
         self.roles.get(name).or_else(|| grant::built_in(name))
@@ -265,7 +260,8 @@ impl Access {
         self.role(role).into_iter().flatten()
     }
 
-    /// Whether somebody may do something, whether or not that counts already. None: whoever shows no credentials.
+    /// Checks an action against the caller's roles, even if permissions are not enforced yet. A `caller` of `None` is
+    /// anonymous.
     #[must_use]
     pub fn judge(&self, caller: Option<&Caller>, wish: &Wish<'_>) -> Verdict<'_> {
         let Some(caller) = caller else {
@@ -293,13 +289,14 @@ impl Access {
         Verdict::Denied
     }
 
-    /// Whether somebody may do something now.
+    /// Returns whether the caller may perform the action now. Everything is allowed while permissions are not enforced.
     #[must_use]
     pub fn allows(&self, caller: Option<&Caller>, wish: &Wish<'_>) -> bool {
         !self.required || self.judge(caller, wish).is_yes()
     }
 
-    /// Takes over what another cluster has, with its clients. Where this one `returns` to serve, what it had of an earlier time is void.
+    /// Merges another cluster's access state when this cluster takes over its clients. If `returns` is set, this
+    /// cluster is resuming service, so its own outdated state is replaced instead.
     pub(crate) fn adopt(&mut self, other: Access, returns: bool) {
         let other = Access {
             claims: BTreeMap::new(),
@@ -318,14 +315,14 @@ impl Access {
         }
     }
 
-    /// As a new cluster begins with it that was copied from another one: the tokens of that one are not taken here, and whoever has the copy
-    /// says who administers it.
+    /// Prepares the state for a new cluster that was copied from another one. The original cluster's tokens are
+    /// invalidated, and the owner of the copy may create an administrator.
     pub(crate) fn forget_tokens(&mut self) {
         self.tokens.clear();
         self.reclaimed = true;
     }
 
-    /// Whether anybody has a role that administers the cluster.
+    /// Returns whether any holder has a role with the `administer` right.
     #[must_use]
     pub fn has_administrator(&self) -> bool {
         let mut roles = self.given.values().flatten();

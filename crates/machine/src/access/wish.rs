@@ -1,23 +1,23 @@
-//! What somebody wants to do, as rights are given for it.
+//! Actions that are checked against grants, and the action that each kind of entry requires.
 
 use std::fmt;
 
 use super::{ANONYMOUS, AUDIT_STREAM, Right};
 use crate::{Body, Catalog, ChangeId, HandoverStep, Subject};
 
-/// What somebody wants to do.
+/// An action that a caller wants to perform. It is permitted if one of the caller's grants covers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wish<'a> {
-    /// What kind of thing.
+    /// The required right.
     pub right: Right,
-    /// Of which application or stream; none: of any will do.
+    /// The application or stream. If `None`, a grant for any of them is sufficient.
     pub of: Option<&'a str>,
-    /// Which command, query, table or consumer; none: any will do.
+    /// The command, query, table or consumer. If `None`, a grant for any of them is sufficient.
     pub what: Option<&'a str>,
 }
 
 impl<'a> Wish<'a> {
-    /// To do something for which there are no names.
+    /// Creates an action that has no target.
     #[must_use]
     pub fn to(right: Right) -> Wish<'a> {
         Wish {
@@ -27,7 +27,7 @@ impl<'a> Wish<'a> {
         }
     }
 
-    /// To do something with an application or a stream.
+    /// Creates an action on an application or a stream.
     #[must_use]
     pub fn with(right: Right, of: &'a str) -> Wish<'a> {
         Wish {
@@ -36,7 +36,7 @@ impl<'a> Wish<'a> {
         }
     }
 
-    /// To read a stream. The changes of a table are as good as its rows.
+    /// Returns the action of reading a stream. A table's feed requires the same permission as its rows.
     #[must_use]
     pub fn to_follow(stream: &'a str) -> Wish<'a> {
         match stream.strip_suffix(".changes").and_then(|feed| feed.split_once('.')) {
@@ -58,7 +58,7 @@ impl<'a> Wish<'a> {
         }
     }
 
-    /// To do something with a part of an application or a stream.
+    /// Creates an action on one item of an application or a stream.
     #[must_use]
     pub fn within(right: Right, of: &'a str, what: &'a str) -> Wish<'a> {
         Wish {
@@ -79,7 +79,7 @@ impl fmt::Display for Wish<'_> {
 }
 
 impl Body {
-    /// What whoever asks for such an entry wants to do.
+    /// Returns the action that the requester of this entry must be permitted to perform.
     #[must_use]
     pub fn wish<'a>(&'a self, catalog: &'a Catalog) -> Wish<'a> {
         match self {
@@ -95,15 +95,15 @@ impl Body {
             Body::ResolveTimers(request) => Wish::with(Right::Change, &request.application),
             Body::SteerConversion(asked) => Wish::with(Right::Change, &asked.application),
             Body::SwitchFeed(asked) if asked.on => Wish::within(Right::Read, &asked.application, &asked.table),
-            // What is kept for others goes with it.
+            // Disabling a feed deletes events that other readers may need.
             Body::SwitchFeed(asked) => Wish::with(Right::Change, &asked.application),
             Body::CommitConsumer(asked) => Wish::within(Right::Consume, &asked.stream, &asked.consumer),
             Body::PinConsumer(asked) => Wish::within(Right::Consume, &asked.stream, &asked.consumer),
             Body::RemoveConsumer(asked) => Wish::within(Right::Consume, &asked.stream, &asked.consumer),
-            // What another cluster has of roles comes along with its clients.
+            // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Wish::to(Right::Administer),
             Body::HandOver(asked) => match asked.step {
-                // Clients' credentials go there from then on.
+                // After these steps, clients' credentials are forwarded to the other cluster.
                 HandoverStep::Fence { .. } | HandoverStep::Commit { .. } => Wish::to(Right::Vouch),
                 HandoverStep::Lift { .. } | HandoverStep::Reopen | HandoverStep::Announce { .. } => {
                     Wish::to(Right::Operate)
@@ -111,7 +111,7 @@ impl Body {
             },
             Body::ChangeTopic(asked) => asked.wish(),
             Body::Asked(asked) => asked.body.wish(catalog),
-            // What clients never ask for is the members' affair.
+            // Entries that clients never request are internal to the members, and require `operate` as well.
             Body::Genesis(_)
             | Body::Requests(_)
             | Body::RequestsBy(_)
@@ -150,7 +150,7 @@ impl Body {
     }
 }
 
-/// The sentence for whoever may not, which names no role: those are for administrators to see.
+/// Returns the message for a denied action. It names no roles, because only administrators may see those.
 pub(crate) fn denied(name: &str, wish: &dyn fmt::Display) -> String {
     match name {
         ANONYMOUS => format!("`{wish}` takes credentials, and none were shown: sign in with a token or a certificate"),

@@ -1,4 +1,5 @@
-//! What one call of an application sees and does, kept apart until the call went well.
+//! The context of one application call. It serves the call's reads, and buffers its writes until the call has
+//! succeeded.
 
 mod arrival;
 mod expired;
@@ -27,19 +28,19 @@ pub(crate) use expiry::expiry_time;
 pub(crate) use indexes::Indexing;
 pub(crate) use moves::Course;
 
-/// The tables of an application as the version in force knows them.
+/// An application's tables as seen by one version, normally the active one.
 pub(crate) struct Tables<'a> {
     pub(crate) version: &'a ApplicationVersion,
     catalog: &'a Catalog,
     ids: &'a BTreeMap<String, TableId>,
-    /// The version that writes must be convertible back to, while a change can be taken back.
+    /// The previous version, while the upgrade can be reverted. Every write must be convertible to its shapes.
     before: Option<&'a ApplicationVersion>,
-    /// A version that converts though it was never in force, where it is the one that is tried.
+    /// The version being tested, if any. It may convert rows although it has never been active.
     candidate: Option<&'a ApplicationVersion>,
 }
 
 impl<'a> Tables<'a> {
-    /// Of the application of that name, if one is in force.
+    /// Returns the tables of the application's active version, or `None` if it has no active version.
     pub(crate) fn of(catalog: &'a Catalog, name: &str) -> Option<Tables<'a>> {
         let application = catalog.applications.get(name)?;
         let version = application.versions.get(&application.in_force?)?;
@@ -56,7 +57,7 @@ impl<'a> Tables<'a> {
         })
     }
 
-    /// Of the version that was in force before a change that can be taken back.
+    /// Returns the tables of the version that was active before a revertible change.
     pub(crate) fn before(catalog: &'a Catalog, change: ChangeId) -> Option<Tables<'a>> {
         let upgrade = catalog.upgrade(change)?;
         let application = catalog.applications.get(&upgrade.application)?;
@@ -70,7 +71,8 @@ impl<'a> Tables<'a> {
         })
     }
 
-    /// Of the version that a change will bring, as they will be once it has; `ids` are those of its tables.
+    /// Returns the tables of an upgrade's target version as they will be after the switch. `ids` maps their names to
+    /// table ids.
     pub(crate) fn to_come(
         catalog: &'a Catalog,
         upgrade: &Upgrade,
@@ -88,44 +90,42 @@ impl<'a> Tables<'a> {
         })
     }
 
-    /// What the version promises beside its manifest. Looked up by whoever needs it, which few commands do.
+    /// Returns the version's contract. It is looked up on demand, because few commands need it.
     pub(crate) fn contract(&self) -> Option<&'a Contract> {
         let manifest = &self.version.manifest;
         self.catalog.contract(&manifest.application, manifest.version)
     }
 
-    /// What another version of the application promises.
+    /// Returns the contract of another version of the application.
     pub(crate) fn contract_of(&self, version: Version) -> Option<&'a Contract> {
         self.catalog.contract(&self.version.manifest.application, version)
     }
 
-    /// What runs the programs of that.
+    /// Returns the version of the transform application that runs the contract's jq programs.
     pub(crate) fn transform(&self) -> Option<&'a ApplicationVersion> {
         self.catalog.transform_of(self.contract()?)
     }
 
-    /// Those of its tables, if it has any.
+    /// Returns the application's secondary indexes, if it has any.
     fn indexes(&self) -> Option<&'a Indexes> {
         self.catalog.indexes.get(&self.version.manifest.application)
     }
 
-    /// What a change of the application moves, if one does.
+    /// Returns the table moves of the application's current upgrade, if any.
     pub(crate) fn moving(&self) -> Option<&'a Moving> {
         self.catalog.moving(&self.version.manifest.application)
     }
 
-    /// Another version of the application.
+    /// Returns another version of the application.
     fn other(&self, version: Version) -> Option<&'a ApplicationVersion> {
         let application = self.catalog.applications.get(&self.version.manifest.application)?;
         application.versions.get(&version)
     }
 
-    /// A table's id.
     pub(crate) fn id(&self, name: &str) -> Option<TableId> {
         self.ids.get(name).copied()
     }
 
-    /// A table's name.
     pub(crate) fn name(&self, id: TableId) -> Option<&'a str> {
         let found = self.ids.iter().find(|(_, known)| **known == id);
         found.map(|(name, _)| name.as_str())
@@ -138,13 +138,13 @@ impl<'a> Tables<'a> {
             .ok_or_else(|| Misuse::Failed(Cause::unnamed_table(name)))
     }
 
-    /// The place of a stream in the manifest.
+    /// Returns the position of a stream in the manifest.
     fn stream(&self, name: &str) -> Option<usize> {
         let streams = &self.version.manifest.streams;
         streams.iter().position(|stream| stream == name)
     }
 
-    /// The version whose `migrate` knows both shapes, for a version that reads.
+    /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
     pub(crate) fn converter(
         &self,
         reader: &'a ApplicationVersion,
@@ -156,31 +156,32 @@ impl<'a> Tables<'a> {
     }
 }
 
-/// The name under which an application finds the configuration of its version: no table has such a one.
+/// The virtual table from which an application reads its version's configuration. The name is not a valid table name,
+/// so it cannot collide.
 pub const CONFIG: &str = "/config";
 
-/// The same for who asks.
+/// The virtual table from which an application reads the caller's identity.
 const CALLER: &str = "/caller";
 
-/// What one call of an application sees and does.
+/// The reads and buffered effects of one application call.
 pub(crate) struct CommandContext<'a> {
     tables: &'a Tables<'a>,
     state: &'a dyn StateRead,
     converter: &'a mut dyn Applications,
     effects: Effects,
-    /// Of a command that writes to tables with indexes, which few do.
+    /// Pending index, move and timer updates. Boxed because few commands have any.
     indexing: Option<Box<Indexing>>,
     writes_allowed: bool,
     time: TimeMs,
     expiry_clock: ExpiryClock,
     index: Index,
     random: u64,
-    /// Who has sent the command.
+    /// The client that sent the command.
     caller: Option<Arc<Caller>>,
 }
 
 impl<'a> CommandContext<'a> {
-    /// For a command.
+    /// Creates a context for a command.
     pub(crate) fn writing(
         tables: &'a Tables<'a>,
         state: &'a dyn StateRead,
@@ -189,7 +190,7 @@ impl<'a> CommandContext<'a> {
         index: Index,
         seed: (u64, u64),
     ) -> Self {
-        // Two histories that share an index must not draw the same numbers.
+        // The cluster's id is mixed in so that two logs do not produce the same random numbers at the same index.
         let random = mix(seed.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ mix(seed.1) ^ tables.catalog.id_seed());
         CommandContext {
             tables,
@@ -206,13 +207,13 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// For whoever has sent the command.
+    /// Sets the client that sent the command.
     pub(crate) fn sent_by(mut self, caller: &Option<Arc<Caller>>) -> Self {
         self.caller.clone_from(caller);
         self
     }
 
-    /// For a query.
+    /// Creates a read-only context for a query.
     pub(crate) fn reading(
         tables: &'a Tables<'a>,
         state: &'a dyn StateRead,
@@ -225,7 +226,7 @@ impl<'a> CommandContext<'a> {
         context
     }
 
-    /// With effects that are kept from an earlier command, and empty.
+    /// Reuses the buffers of an earlier command. `effects` must be empty.
     pub(crate) fn with(mut self, effects: Effects) -> Self {
         self.effects = effects;
         self
@@ -247,7 +248,7 @@ impl<'a> CommandContext<'a> {
         self.effects
     }
 
-    /// The document of a row in the shape that the version in force reads.
+    /// Returns a row's document, converted to `shape` if necessary.
     fn in_shape(&mut self, table: &str, key: &[u8], row: &Row, shape: Shape) -> Result<Bytes, Misuse> {
         if row.shape == shape {
             return Ok(row.document.clone());
@@ -255,7 +256,7 @@ impl<'a> CommandContext<'a> {
         self.convert(self.tables.version, table, key, &row.document, (row.shape, shape))
     }
 
-    /// Brings a document from one shape to another, as `reader` will have it.
+    /// Converts a document between two shapes, with the converter that `reader` would use.
     pub(crate) fn convert(
         &mut self,
         reader: &'a ApplicationVersion,
@@ -268,7 +269,7 @@ impl<'a> CommandContext<'a> {
         self.convert_by(version, table, key, document, (from, to))
     }
 
-    /// The same by the version that [`Tables::converter`] has found, if it has.
+    /// Converts a document with the version returned by [`Tables::converter`]. Fails if that is `None`.
     pub(crate) fn convert_by(
         &mut self,
         version: Option<&'a ApplicationVersion>,
@@ -306,12 +307,13 @@ impl<'a> CommandContext<'a> {
                 Err(failed(NoRow::Trapped { version }))
             }
             Err(CallError::Engine(reason)) => Err(Misuse::Stop(Stop::Fault(reason))),
-            // It was there before the entry was begun. Some of that is done, so that it is too late to park.
+            // The module was available when the entry began. The entry is now partly applied, so it is too late to
+            // park.
             Err(CallError::NotReady(reason)) => Err(Misuse::Stop(Stop::Halt(reason))),
         }
     }
 
-    /// A member of the version's configuration.
+    /// Returns a field of the version's configuration.
     fn config(&self, name: &[u8]) -> Option<Bytes> {
         if let Some(version) = crate::timers::highest_version(self.tables.catalog, &self.tables.version.manifest, name)
         {
@@ -322,7 +324,7 @@ impl<'a> CommandContext<'a> {
         Some(Bytes::copy_from_slice(value))
     }
 
-    /// While a change can be taken back, nothing may be written that could not go the way back.
+    /// While an upgrade can be reverted, rejects a write that cannot be converted back to the previous version's shape.
     fn require_way_back(
         &mut self,
         table: &str,
@@ -338,12 +340,12 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         };
         let same_table = self.tables.ids.get(table) == Some(&id);
-        // What moved has a way of its own back.
+        // Moved rows are converted back by their move instead.
         let has_moved = self.tables.moving().is_some_and(|moving| moving.is_target(id));
         if before.shape == shape || !same_table || has_moved {
             return Ok(());
         }
-        // Tried with the very code that would read it then.
+        // Test the conversion with the same code that would read the row after a revert.
         self.convert(reader, table, key, document, (shape, before.shape))
             .map(drop)
     }
@@ -372,8 +374,8 @@ impl<'a> CommandContext<'a> {
         self.state.get(table, key).map_err(Misuse::from)
     }
 
-    /// Rows in the shape of the version in force, as many as are asked for and fit [`limits::SCAN_BYTES_MAX`], and
-    /// whether there may be more.
+    /// Returns up to `limit` rows in the active version's shape, and whether more rows may follow. The page ends early
+    /// at [`limits::SCAN_BYTES_MAX`].
     pub(crate) fn scan_page(
         &mut self,
         table: &str,
@@ -388,7 +390,7 @@ impl<'a> CommandContext<'a> {
             Err(_) => return self.scan_index(table, (start, end), limit, reverse),
         };
         let end = end.map(bound);
-        // One more than asked for tells whether there are more.
+        // Read one extra row to find out whether more follow.
         let (rows, mut more) = self.live_rows(id, (&bound(start), end.as_deref()), limit.saturating_add(1), reverse)?;
         more |= rows.len() > limit;
         let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = match reverse {
@@ -398,7 +400,7 @@ impl<'a> CommandContext<'a> {
         let mut pairs = Vec::new();
         let mut bytes = 0;
         for (key, row) in ordered {
-            // A document may be far larger in the shape that it is given in than in the one it lies in.
+            // A converted document may be much larger than the stored one.
             if bytes >= limits::SCAN_BYTES_MAX {
                 more = true;
                 break;
@@ -410,7 +412,8 @@ impl<'a> CommandContext<'a> {
         Ok((pairs, more))
     }
 
-    /// Stored rows with this command's own writes over them, and whether their bytes cut them short.
+    /// Scans the stored rows, overlaid with this command's own writes. Also returns whether the byte limit truncated
+    /// the result.
     fn merged<'s>(
         &'s self,
         table: TableId,
@@ -452,11 +455,12 @@ impl<'a> CommandContext<'a> {
     }
 }
 
-/// More than any key has, those of indexes too: what a bound has behind that says nothing. Stores have limits of their own.
+/// The length to which scan bounds are truncated, because stores limit key lengths. It exceeds every key, including
+/// index keys, so truncation does not change the result.
 const BOUND_BYTES_MAX: usize = 32 << 10;
 
-/// The bound of a scan as the store may see it: no key is longer than [`limits::KEY_BYTES_MAX`], so what lies behind
-/// that many bytes of a bound only says that the key of just these bytes comes before it.
+/// Shortens a scan bound without changing the result. No key is longer than [`limits::KEY_BYTES_MAX`], so any suffix
+/// beyond that length is equivalent to a single zero byte.
 fn bound(key: &[u8]) -> Cow<'_, [u8]> {
     match key.get(..limits::KEY_BYTES_MAX) {
         Some(longest) if key.len() > limits::KEY_BYTES_MAX => Cow::Owned([longest, &[0]].concat()),
@@ -478,7 +482,7 @@ impl Context for CommandContext<'_> {
                 return self.expiry(expiring, key);
             }
         };
-        // Stores have limits of their own, past which they may do worse than answer.
+        // Do not pass an oversized key to the store, which has its own limits and may fail on it.
         if key.len() > limits::KEY_BYTES_MAX {
             return Ok(None);
         }
@@ -583,14 +587,14 @@ impl Context for CommandContext<'_> {
     }
 }
 
-/// SplitMix64's finisher (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
+/// The SplitMix64 finalizer (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
 fn mix(mut value: u64) -> u64 {
     value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     value ^ (value >> 31)
 }
 
-/// The context of a conversion: it has none.
+/// The context of a conversion, which must be pure. Every access to tables or streams fails.
 pub(crate) struct NoContext;
 
 impl NoContext {

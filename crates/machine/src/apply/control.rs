@@ -1,5 +1,5 @@
-//! Control entries: everything in the log that is not a client's request. Preconditions are checked here, against
-//! logged facts only, so that a refusal is the same on every node.
+//! Applies control entries, which are all entries other than batches of client commands. Preconditions depend only on
+//! replicated state, so every node reaches the same decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +83,7 @@ impl Machine {
         })
     }
 
-    /// What comes from another cluster, or goes there.
+    /// Applies an entry that belongs to a migration or a takeover.
     fn apply_between_clusters(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         let at = (index, self.position.time);
         Ok(match body {
@@ -114,7 +114,7 @@ impl Machine {
     }
 
     fn mark_digest(&mut self, index: Index) -> Decision {
-        // This entry itself is not part of what is compared.
+        // The compared digest excludes the mark entry itself.
         self.marked = Some((index, self.position.digest));
         *self.comparison_mut() = Comparison {
             mark: index,
@@ -168,7 +168,7 @@ impl Machine {
             ));
         }
         if end <= module.bytes_here {
-            // Whoever sends it again is about to plan with it.
+            // A repeated upload means that a plan will follow, so refresh the time to delay garbage collection.
             let again = Module { since: time, ..module };
             self.catalog_mut().modules.insert(chunk.module, again);
             return Ok(Decision::Done { index });
@@ -230,7 +230,7 @@ fn with_all_members(level: Level) -> RaiseWithout {
     RaiseWithout { level, without }
 }
 
-/// It goes another way.
+/// Handles an entry that another code path should have applied.
 #[cold]
 fn misled(body: &Body) -> Result<Decision, Stop> {
     match body {

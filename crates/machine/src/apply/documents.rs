@@ -11,7 +11,7 @@ use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, TIMERS, chang
 const APPLICATION: &str = "documents";
 
 impl Machine {
-    /// Takes a step of a change. If the step switches the version of `documents`, sets that version's timers.
+    /// Performs a step of a change. If the step switches the version of `documents`, sets that version's timers.
     pub(super) fn apply_step(
         &mut self,
         index: Index,

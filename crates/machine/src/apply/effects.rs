@@ -1,4 +1,4 @@
-//! Writes and events of one command, in order, kept apart until the call went well.
+//! A buffer for the writes and events of one command. They reach the state only if the call succeeds.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -7,25 +7,25 @@ use bytes::Bytes;
 
 use crate::{Row, StateError, TableId};
 
-/// So many writes lie in one sorted list, where the next one is found and put in with hardly any work. A command with
-/// more than these has them in a map, so that the thousandth write costs little more than the tenth.
+/// The maximum number of writes stored in a sorted vector, which is fastest for small commands. Beyond this, writes
+/// move to a map so that insertion stays cheap.
 const FEW: usize = 8;
 
-/// Bytes of memory that effects keep from one command to the next, at most: nearly all commands need less, and what one
-/// large command needed does not stay.
+/// The maximum capacity, in bytes, that a buffer retains between commands. It covers nearly all commands, and releases
+/// the memory of an occasional large one.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// What one command writes and emits. Used again for the next command, it needs no memory of its own for it.
+/// The writes and events of one command. The buffers are reused for the next command to avoid allocations.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) writes: Writes,
     pub(crate) events: Events,
-    /// Bytes of all that was written and emitted so far.
+    /// The total size of the writes and events so far.
     pub(crate) bytes: usize,
 }
 
 impl Effects {
-    /// Without effects, for the next command.
+    /// Empties the buffers for reuse by the next command.
     pub(crate) fn cleared(mut self) -> Effects {
         self.bytes = 0;
         self.writes.clear();
@@ -34,12 +34,14 @@ impl Effects {
     }
 }
 
-/// The last write under each key.
+/// The latest write to each key.
+///
+/// Invariant: at least one of `few` and `many` is empty.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
-    /// In order of table and key; empty once there are `many`.
+    /// Writes sorted by table and key, until they overflow into `many`.
     few: Vec<Write>,
-    /// The keys of `few`, in order of time.
+    /// The concatenated keys of `few`, in insertion order.
     keys: Vec<u8>,
     many: BTreeMap<TableId, BTreeMap<Bytes, Option<Row>>>,
 }
@@ -47,14 +49,14 @@ pub(crate) struct Writes {
 #[derive(Debug)]
 struct Write {
     table: TableId,
-    /// Where its key lies in [`Writes::keys`].
+    /// The range of the key in [`Writes::keys`].
     key: Range<usize>,
-    /// None: removed.
+    /// The new row, or `None` for a deletion.
     row: Option<Row>,
 }
 
 impl Writes {
-    /// What was written under a key, if anything was.
+    /// Returns the buffered write to a key, if any.
     pub(crate) fn get(&self, table: TableId, key: &[u8]) -> Option<&Option<Row>> {
         if !self.many.is_empty() {
             return self.many.get(&table)?.get(key);
@@ -84,13 +86,13 @@ impl Writes {
         rows.insert(Bytes::copy_from_slice(key), row);
     }
 
-    /// What was written to a table under `start` and the keys after it, in order of key.
+    /// Returns the writes to `table` with keys at or after `start`, in key order.
     pub(crate) fn from<'w>(
         &'w self,
         table: TableId,
         start: &'w [u8],
     ) -> impl Iterator<Item = (&'w [u8], &'w Option<Row>)> {
-        // Either of the two is empty.
+        // At least one of `few` and `many` is empty, so chaining them preserves the order.
         let few = self.few.iter().filter(move |write| write.table == table);
         let few = few.map(|write| (&self.keys[write.key.clone()], &write.row));
         let many = self.many.get(&table).map(|rows| {
@@ -101,13 +103,14 @@ impl Writes {
             .chain(many.into_iter().flatten())
     }
 
-    /// Whether all of them are in some of these tables.
+    /// Returns whether all writes go to one of `tables`. Conservatively returns `false` once the writes have overflowed
+    /// into the map.
     #[inline]
     pub(crate) fn are_in(&self, tables: &[TableId]) -> bool {
         self.many.is_empty() && self.few.iter().all(|write| tables.contains(&write.table))
     }
 
-    /// The table of each.
+    /// Returns the written tables, possibly with duplicates.
     pub(crate) fn tables(&self) -> impl Iterator<Item = TableId> {
         self.few
             .iter()
@@ -115,7 +118,7 @@ impl Writes {
             .chain(self.many.keys().copied())
     }
 
-    /// All of them, in order of table and key.
+    /// Returns all writes, ordered by table and key.
     pub(crate) fn all(&self) -> impl Iterator<Item = (TableId, &[u8], &Option<Row>)> {
         let few = self.few.iter();
         let few = few.map(|write| (write.table, &self.keys[write.key.clone()], &write.row));
@@ -126,7 +129,7 @@ impl Writes {
         few.chain(many)
     }
 
-    /// Takes all writes out, in order of table and key, until one cannot be taken.
+    /// Drains the writes into `take`, ordered by table and key. Stops at the first error.
     pub(crate) fn take(
         &mut self,
         mut take: impl FnMut(TableId, &[u8], Option<Row>) -> Result<(), StateError>,
@@ -142,7 +145,7 @@ impl Writes {
         Ok(())
     }
 
-    /// The place of a key in `few`, or the place where it belongs.
+    /// Returns the position of a key in `few`, or the position at which to insert it.
     fn find(&self, table: TableId, key: &[u8]) -> Result<usize, usize> {
         self.few.binary_search_by(|write| {
             let order = write.table.cmp(&table);
@@ -170,7 +173,7 @@ impl Writes {
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     events: Vec<Emitted>,
-    /// Keys and values, one after the other.
+    /// The concatenated keys and values.
     bytes: Vec<u8>,
 }
 
@@ -181,11 +184,11 @@ struct Emitted {
     value_bytes: usize,
 }
 
-/// What a command gave of an event: its key, if it has one, and its value.
+/// An event as emitted by a command: an optional key, and a value.
 pub(crate) type Given<'e> = (Option<&'e [u8]>, &'e [u8]);
 
 impl Events {
-    /// Adds one to the stream with that place in the manifest.
+    /// Appends an event. `stream` is the stream's position in the manifest.
     pub(crate) fn push(&mut self, stream: usize, key: Option<&[u8]>, value: &[u8]) {
         self.bytes.extend_from_slice(key.unwrap_or_default());
         self.bytes.extend_from_slice(value);
@@ -196,7 +199,7 @@ impl Events {
         });
     }
 
-    /// All of them, each with the place of its stream in the manifest.
+    /// Returns all events, each with the position of its stream in the manifest.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, Given<'_>)> {
         let mut rest = &self.bytes[..];
         self.events.iter().map(move |event| {

@@ -1,4 +1,4 @@
-//! Apply: what one entry does.
+//! Application of log entries to the state machine.
 
 mod context;
 mod control;
@@ -24,10 +24,10 @@ use crate::machine::{Machine, Output, Stop, World};
 use crate::{Asker, Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, RaiseWithout, access};
 
 impl Machine {
-    /// Applies the entry at `index`, which must be the one after [`Machine::applied`].
+    /// Applies the entry at `index`, which must directly follow [`Machine::applied`].
     ///
     /// # Errors
-    /// [`Stop`]; after a park the machine and the state are as before, after a halt they are void.
+    /// Returns [`Stop`]. After a park, the machine and the state are unchanged. After a halt, both are invalid.
     pub fn apply(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
         if let Some(reason) = self.level_unknown(world.level_max) {
             return Err(Stop::Park(reason));
@@ -79,7 +79,7 @@ impl Machine {
         self.retry_after_switch(world)
     }
 
-    /// What depends on who has asked for it.
+    /// Applies a control entry, including the kinds whose effect depends on the requester.
     fn apply_asked(
         &mut self,
         index: Index,
@@ -97,7 +97,8 @@ impl Machine {
         }
     }
 
-    /// What a control entry cannot be applied without is looked for before anything of it is.
+    /// Checks that this node has everything that a control entry needs. This runs before any state changes, so the node
+    /// can park.
     fn require(&self, index: Index, body: &Body, world: &mut World<'_>) -> Result<(), Stop> {
         if let Body::ConvertRows(ConvertRows { application, .. })
         | Body::FillIndex(FillIndex { application, .. })
@@ -124,7 +125,7 @@ impl Machine {
     }
 
     pub(crate) fn advance_time(&mut self, stamp: crate::TimeMs) {
-        // Log time never goes back, whatever the leaders' clocks do.
+        // Log time never decreases, even if a leader's clock does.
         self.position.time = self.position.time.max(stamp);
     }
 

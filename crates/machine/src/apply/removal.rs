@@ -1,4 +1,4 @@
-//! Applications that are removed: first from service, later their data.
+//! Removal of applications in two stages: `remove` takes an application out of service, and `purge` deletes its data.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Machine {
-    /// Takes an application out of service; its data stays.
+    /// Takes an application out of service, and retains its data.
     pub(crate) fn remove_application(&mut self, index: Index, remove: RemoveApplication) -> Decision {
         let RemoveApplication {
             application: name,
@@ -55,7 +55,8 @@ impl Machine {
         Decision::Done { index }
     }
 
-    /// Deletes some rows of a removed application; with the last of them it is gone, and its streams are empty.
+    /// Deletes a batch of a removed application's rows. The last batch also deletes the application and empties its
+    /// streams.
     pub(crate) fn purge_application(
         &mut self,
         index: Index,
@@ -90,8 +91,8 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// From the first row on that is deleted, indexes and feeds say nothing of the rows any more: it may be installed again before the
-    /// last one is.
+    /// Drops the application's indexes and closes its feeds before any row is deleted. They would be inconsistent if
+    /// the application were reinstalled before the purge completes.
     fn give_up_rows(&mut self, name: &str) {
         let is_indexed = |indexes: &crate::Indexes| !indexes.stored.is_empty();
         if self.catalog.indexes.get(name).is_some_and(is_indexed)
@@ -107,7 +108,7 @@ impl Machine {
         }
     }
 
-    /// Deletes up to `count` rows of a table; says how many.
+    /// Deletes up to `count` rows of a table, and returns how many were deleted.
     pub(crate) fn delete_rows(&mut self, table: TableId, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
         let mut keys: Vec<Bytes> = Vec::new();
         world.txn.scan(table, b"", None, false, &mut |key, _| {
@@ -136,7 +137,7 @@ impl Machine {
             .map(|(stream, consumer, _)| (stream.to_owned(), consumer.to_owned()))
             .collect();
         for (stream, consumer) in consumers {
-            // Each was listed just now.
+            // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(&stream, &consumer);
             self.unpin(&stream, &consumer);
         }
@@ -155,12 +156,13 @@ impl Machine {
         catalog.indexes.remove(name);
         catalog.moves.remove(name);
         catalog.feeds.remove(name);
-        // What nodes let go of alike is part of what they compare.
+        // Include the purge in the digest that the nodes compare.
         self.position.digest.chain(&name.to_owned().to_bytes());
     }
 }
 
-/// Who needs [`TRANSFORM`], for what, and what to do about it.
+/// If an application still depends on [`TRANSFORM`], returns a message that names the application, its programs and the
+/// remedy.
 fn transform_needed(catalog: &Catalog) -> Option<String> {
     let (name, programs) = catalog.needs_transform()?;
     let told = programs.iter().take(PROGRAMS_TOLD_MAX);
@@ -194,5 +196,5 @@ fn transform_needed(catalog: &Catalog) -> Option<String> {
     ))
 }
 
-/// Programs that are told of by name where they are in the way.
+/// The maximum number of programs named in that message.
 const PROGRAMS_TOLD_MAX: usize = 4;

@@ -1,4 +1,4 @@
-//! Requests: session check, the version in force, the call, its effects.
+//! Applies client commands: checks the session, calls the active version, and stores the effects.
 
 use bytes::Bytes;
 
@@ -19,30 +19,30 @@ use super::effects::{Given, Writes};
 use super::internal::was_internal;
 use super::{CommandContext, Effects, Indexing, Origin, Tables};
 
-/// How exactly it is known when a table was written last.
+/// The granularity of a table's last-write time.
 const HOUR_MS: u64 = 3_600_000;
 
-/// What becomes of a command that went well.
+/// Whether the effects of a successful command are stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keep {
-    /// What it wrote and emitted is part of the state.
+    /// Store the writes and events.
     Effects,
-    /// It was only to be seen how it ends.
+    /// Discard them, because only the outcome is needed.
     Nothing,
 }
 
-/// A command that writes.
+/// Identifies the command that made a write.
 pub(crate) struct Author<'a> {
     pub(crate) index: Index,
-    /// Its place in the entry.
+    /// The command's position within the entry.
     pub(crate) place: usize,
     pub(crate) command: &'a str,
 }
 
-/// How a command ended, before anything of it has reached the state.
+/// The result of a command, before its effects reach the state.
 pub(crate) struct Played<'a> {
     pub(crate) outcome: &'a Outcome,
-    /// Void unless it was applied.
+    /// Meaningful only if the outcome is `Applied`.
     pub(crate) effects: &'a Effects,
 }
 
@@ -83,7 +83,7 @@ impl Machine {
         Ok(Output::Replies(replies))
     }
 
-    /// Lets go of the instances that an entry's commands ran in, and chains what came of them into the digest.
+    /// Releases the instances that ran the entry's commands, and chains the commands' results into the digest.
     #[inline]
     pub(crate) fn end_commands(&mut self, world: &mut World<'_>) {
         world.applications.end_entry();
@@ -96,7 +96,7 @@ impl Machine {
         self.position.digest.chain(&self.trail);
     }
 
-    /// Nothing of an entry is applied before all of it can be.
+    /// Checks that the code for every command is available, so that an entry is never partly applied.
     fn require_code(&self, requests: &[RequestView<'_>], world: &mut World<'_>) -> Result<(), Stop> {
         let mut seen = "";
         for request in requests {
@@ -109,7 +109,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Whatever may be called by a command of that application must be here.
+    /// Checks that all code that a command of this application can call is available on this node.
     pub(crate) fn require_code_of(&self, name: &str, world: &mut World<'_>) -> Result<(), Stop> {
         let to_come = self
             .catalog
@@ -122,7 +122,7 @@ impl Machine {
                 .ready(&version.manifest, &version.code)
                 .map_err(Stop::from)?;
         }
-        // What brings commands of before into versions that are taken.
+        // Upcasts, downcasts and moves also need the transform application.
         let contracts = self.catalog.contracts.get(name).into_iter().flatten();
         let contracts = contracts
             .filter(|(version, contract)| contract.has_casts() && !self.catalog.is_let_go(name, **version))
@@ -141,8 +141,8 @@ impl Machine {
         Ok(())
     }
 
-    /// The reply to a request: that of the first time, where it was answered before, and else what `run` comes to, which a
-    /// repeat then gets too.
+    /// Runs a request at most once per idempotency key. A retry receives the stored reply. Otherwise, this calls `run`
+    /// and stores its reply.
     pub(crate) fn once(
         &mut self,
         index: Index,
@@ -177,7 +177,7 @@ impl Machine {
         Ok(reply)
     }
 
-    /// The change by which an application comes from another cluster, which serves it until then.
+    /// Returns the change that is importing the application, while another cluster still serves it.
     #[inline]
     pub(crate) fn arrives_by(&self, application: &str) -> Option<ChangeId> {
         let mut arriving = self.some_arrives.then(|| self.catalog.arriving())?;
@@ -238,7 +238,7 @@ impl Machine {
         Ok(before.unwrap_or(outcome))
     }
 
-    /// Runs a command that the version of `tables` takes, once `upcasts` have brought it there.
+    /// Applies `upcasts` to a command's payload, and runs the command under the version in `tables`.
     pub(crate) fn call(
         &mut self,
         tables: &Tables<'_>,
@@ -296,7 +296,7 @@ impl Machine {
         Ok(outcome)
     }
 
-    /// What a command wrote and emitted becomes part of the state, all of it, after the call went well.
+    /// Commits all writes and events of a successful call to the state.
     pub(crate) fn take_effects(
         &mut self,
         (effects, indexing): (&mut Effects, Option<Box<Indexing>>),
@@ -304,7 +304,7 @@ impl Machine {
         author: &Author<'_>,
         txn: &mut dyn StateTxn,
     ) -> Result<(), Stop> {
-        // Few clusters have any.
+        // Most clusters have no feeds.
         let changes = match self.catalog.feeds.is_empty() {
             true => None,
             false => Some(self.row_changes(effects, tables, author, txn)?),
@@ -339,7 +339,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Notes in which hour tables were written last. What is known of that beside the catalog only says that it stands there.
+    /// Records the hour of each table's last write in the catalog. `written_lately` only caches which tables are
+    /// already recorded for this hour.
     #[cold]
     fn note_written(&mut self, writes: &Writes) {
         let hour = TimeMs(self.position.time.0 / HOUR_MS * HOUR_MS);
@@ -357,13 +358,13 @@ impl Machine {
         }
     }
 
-    /// Appends an event to a stream, and to what nodes compare.
+    /// Appends an event to a stream, and includes it in the digest.
     #[inline(always)]
     pub(crate) fn emit(&mut self, stream: &String, given: Given<'_>, version: u16, txn: &mut dyn StateTxn) {
         self.emit_at(self.position.time, stream, given, version, txn);
     }
 
-    /// The same for an event of another time.
+    /// Like `emit`, but with an explicit timestamp.
     #[inline(always)]
     pub(crate) fn emit_at(
         &mut self,
@@ -392,7 +393,7 @@ impl Machine {
     }
 }
 
-/// Puts a row in the place of what lies there, in the state and in the digest; none: takes it away.
+/// Replaces a row in the state and updates the digest. Deletes the row if `row` is `None`.
 pub(crate) fn replace_row(
     digest: &mut StateDigest,
     txn: &mut dyn StateTxn,
@@ -411,7 +412,7 @@ pub(crate) fn replace_row(
     Ok(())
 }
 
-/// How a command ended, from how its call did. See [`trap_failure`] for `says_why`.
+/// Converts a call's outcome to a command's outcome. See [`trap_failure`] for `include_panic_message`.
 pub(crate) fn ended(outcome: CallOutcome, says_why: bool) -> Result<Outcome, Stop> {
     Ok(match outcome {
         CallOutcome::Done(reply) => Outcome::Applied(reply),
@@ -420,8 +421,8 @@ pub(crate) fn ended(outcome: CallOutcome, says_why: bool) -> Result<Outcome, Sto
     })
 }
 
-/// Whether the version takes a command, and that version of its payload: as it is, or once these programs have brought it
-/// into a version that it takes.
+/// Checks that the version accepts a command, and returns the upcasts that its payload needs. The list is empty if the
+/// payload's version is accepted directly.
 pub(crate) fn takes<'a>(tables: &Tables<'a>, request: &RequestView<'_>) -> Result<Vec<&'a Upcast>, Failure> {
     let manifest = &tables.version.manifest;
     let Some(command) = manifest.command(request.command) else {
@@ -451,7 +452,8 @@ pub(crate) fn takes<'a>(tables: &Tables<'a>, request: &RequestView<'_>) -> Resul
     })
 }
 
-/// Brings a command's payload into a version that is taken; none where there is nothing to do.
+/// Applies upcasts to a command's payload. Returns the resulting version and payload, or `None` if there are no
+/// upcasts.
 pub(crate) fn raise(
     tables: &Tables<'_>,
     upcasts: &[&Upcast],
@@ -497,7 +499,7 @@ pub(crate) fn raise(
     Ok(Ok(raised))
 }
 
-/// As much of a document as tells which it is.
+/// Returns the beginning of a document, for use in error messages.
 fn excerpt(document: &[u8]) -> String {
     let text = String::from_utf8_lossy(document);
     match text.char_indices().nth(EXCERPT_CHARACTERS) {
@@ -506,11 +508,12 @@ fn excerpt(document: &[u8]) -> String {
     }
 }
 
-/// Of a document that is told of, so many characters are shown.
+/// The maximum number of characters of a document that an error message shows.
 const EXCERPT_CHARACTERS: usize = 200;
 
-/// A trap as the client sees it: the same on every node, so never an engine's own words. The application's own are told if
-/// `says_why`: replies to commands are part of the state.
+/// Converts a trap to the failure that the client sees. Replies are replicated state and must be identical on every
+/// node, so the engine's message is never included. The application's panic message is included if
+/// `include_panic_message` is set.
 pub(crate) fn trap_failure(trap: Trap, says_why: bool) -> Result<Failure, Stop> {
     match trap {
         Trap::Panic(why) if says_why => Ok(Cause::Trapped { why: Some(why) }.into()),
@@ -531,7 +534,7 @@ impl From<CallError> for Stop {
     }
 }
 
-/// What a client is told of an application that another cluster serves.
+/// Returns the failure for a command to an application that another cluster still serves.
 #[cold]
 fn not_here_yet(application: &str, change: ChangeId) -> Outcome {
     let application = application.to_owned();

@@ -1,4 +1,4 @@
-//! Control entries about streams: where they begin, and where their named consumers stand.
+//! Control entries for streams: trimming, and the positions of named consumers.
 
 use crate::consumers::{Commit, Refusal, unknown_consumer};
 use crate::machine::{Machine, Stop, World};
@@ -29,7 +29,7 @@ impl Machine {
         decision(index, removed)
     }
 
-    /// A consumer that is gone, or that takes events as they come, is pinned to nothing.
+    /// Removes a consumer's event version pin, if it has one.
     pub(crate) fn unpin(&mut self, stream: &str, consumer: &str) {
         if self.catalog.pin(stream, consumer).is_some() {
             self.catalog_mut().set_pin(stream, consumer, None);
@@ -75,7 +75,7 @@ impl Machine {
                 let reason = format!("stream {stream} ends at {end}: it cannot begin at {wanted}, beyond its end");
                 return Ok(refused("offset_past_end", reason));
             }
-            // One that somebody else has cut further meanwhile stays so.
+            // Ignore a stream that has already been trimmed further.
             if wanted > start {
                 further.push((stream, wanted));
             }
@@ -86,7 +86,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Start and end of a stream: of one that was written to, or that a manifest names.
+    /// Returns the start and end offsets of a stream that has events or is declared in a manifest.
     fn extent(&self, stream: &str) -> Result<(Offset, Offset), Refusal> {
         if let Some(extent) = self.kafka.extents.get(stream) {
             return Ok((extent.start, extent.end));
@@ -104,7 +104,8 @@ impl Machine {
     }
 }
 
-/// The version in force, and the one that is to come, must give events in that version.
+/// Checks that events can be served in `version`, both by the active version and by any version that a running change
+/// may activate.
 fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), Refusal> {
     let emitted = catalog.event_version(stream);
     if version == 0 || version > emitted {
@@ -123,7 +124,7 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
     let Some((id, change, upgrade)) = catalog.running_change(name) else {
         return Ok(());
     };
-    // The one that is to come, and the one that it may be taken back to.
+    // Also check the upcoming version, or the one that a revert would restore.
     let others = match change.stage {
         Stage::Switched => upgrade.from,
         Stage::Preparing | Stage::Ready => Some(upgrade.to),

@@ -1,4 +1,4 @@
-//! The machine over rows in memory and an application of a few lines, entry by entry.
+//! Tests that apply entries one by one to a machine with an in-memory state and a small mock application.
 
 mod absent;
 mod access;
@@ -66,7 +66,7 @@ impl StateRead for Rows {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &Row) -> bool,
     ) -> Result<(), StateError> {
-        // The store's panics past it.
+        // The real store panics on longer keys.
         let most = usize::from(u16::MAX) / 2 + 1;
         assert!(start.len() <= most && end.is_none_or(|end| end.len() <= most));
         let inside = |(id, key): &&(TableId, Vec<u8>)| {
@@ -99,19 +99,26 @@ impl StateTxn for Rows {
     }
 }
 
-/// `put KEY VALUE` writes, and deletes where the value is `gone`, `trap KEY` writes and traps, `refuse` refuses. Shape 2 writes `2/` before each value; what
-/// holds `bad` cannot be brought back to shape 1. From version 2 on `put KEY boom` traps and `put KEY more` is refused. Version 4 cannot read shape 1; version 1
-/// cannot bring back what holds `odd`, and version 9 brings back less than there was. JSON stays as it is, but that shape 2 has a
-/// `holder` where shape 1 has an `owner`, and that `torn` cannot be brought to shape 2.
+/// A mock application.
+///
+/// `put KEY VALUE` writes a row, or deletes it if the value is `gone`. `trap KEY` writes and then traps. `refuse`
+/// refuses. From version 2, `put KEY boom` traps and `put KEY more` is refused.
+///
+/// Shape 2 prefixes each value with `2/`. A value that contains `bad` cannot be converted back to shape 1. Version 4
+/// cannot read shape 1, version 1 cannot convert back a value that contains `odd`, and version 9 loses data when it
+/// converts back.
+///
+/// JSON values are not prefixed. Instead, shape 2 renames `owner` to `holder`. A value that contains `torn` cannot be
+/// converted to shape 2.
 #[derive(Default)]
 struct Notes {
-    /// The application whose code is not here.
+    /// An application whose code is unavailable.
     missing: Option<&'static str>,
-    /// What every command does instead of the above.
+    /// If set, every command runs this function instead of the default behavior.
     act: Option<Act>,
-    /// Bytes that `migrate` from shape 1 to shape 2 makes of every document.
+    /// If set, `migrate` from shape 1 to shape 2 returns a document of this size.
     grown_bytes: Option<usize>,
-    /// The versions whose code is not here any more.
+    /// Versions whose code has been deleted.
     gone: BTreeSet<Version>,
 }
 
@@ -221,7 +228,7 @@ struct Run {
 }
 
 impl Run {
-    /// A cluster of the last release.
+    /// Creates a cluster at the previous release's level.
     fn new() -> Run {
         Run::at(Level(1))
     }
@@ -280,7 +287,7 @@ impl Run {
         applied
     }
 
-    /// Code goes once it is let go, and comes with a plan, in all of these tests.
+    /// Simulates the availability of code: retiring a version deletes its code, and planning it restores the code.
     fn follow(&mut self, bytes: &[u8]) {
         match Entry::from_bytes(bytes).map(|entry| entry.body) {
             Ok(Body::LetGo(asked)) if self.machine.catalog().is_let_go("notes", asked.version) => {

@@ -1,4 +1,4 @@
-//! What changes wait for: data, until somebody reads it.
+//! Blockers of changes. They are represented as data, and are turned into text only for display.
 
 use std::fmt;
 
@@ -9,133 +9,116 @@ use crate::indexes::IndexAhead;
 use crate::moves::MoveAhead;
 use crate::{ChangeId, ClusterId, Index, Level, NodeId, TimeMs, Version};
 
-/// Something that a change waits for.
+/// A condition that prevents the next step of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocker {
-    /// On whom, if on one node.
+    /// The node concerned, if the blocker concerns a single node.
     pub node: Option<NodeId>,
-    /// Log time since which it waits.
+    /// The log time since which the change has been waiting.
     pub since: TimeMs,
-    /// What it waits for.
+    /// The kind of blocker, with its details.
     pub what: Awaited,
 }
 
-/// What a change may wait for.
+/// The conditions that can block a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Awaited {
-    /// A first voter.
+    /// The cluster has no voters yet.
     Voters,
-    /// A node that cannot run the version.
+    /// A node cannot run the version, and must be fixed.
     Mending {
-        /// Which.
         node: Named,
-        /// The version.
         version: Version,
-        /// Why it cannot.
+        /// The reason that the node reported.
         reason: String,
     },
-    /// A node that has not said whether it can.
+    /// A node has not reported whether it can run the version.
     Report {
-        /// Which.
         node: Named,
-        /// The version.
         version: Version,
-        /// Whole seconds so far.
+        /// The time waited so far, in whole seconds.
         waited_s: u64,
-        /// The change, if it can go on without that node.
+        /// The change's id, if the change could proceed without the node.
         without: Option<ChangeId>,
     },
-    /// The voters to make the same of the module.
+    /// The voters have instrumented the module to different bytes.
     SameModule,
-    /// A version that does the same everywhere: two nodes came to two ends in a rehearsal.
+    /// Two nodes got different results in a rehearsal, so the version is not deterministic.
     Determinism {
-        /// The entry that began the window.
+        /// The entry that opened the window.
         window: Index,
     },
-    /// Somebody to approve of what comes out otherwise.
+    /// An operator must approve the differences that the rehearsal found.
     ApprovalOfDifferences {
-        /// Of which change.
         change: ChangeId,
-        /// What came of its rehearsal.
+        /// The rehearsal's results.
         tally: Tally,
     },
-    /// The rehearsal's end.
+    /// The rehearsal has not finished.
     Rehearsal {
-        /// Commands so far, and how many it is to see, if that was asked for.
+        /// The rehearsed and the required number of commands, if the plan requires a number.
         commands: Option<(u64, u64)>,
-        /// The same with whole seconds.
+        /// The elapsed and the required duration in whole seconds, if the plan requires a duration.
         seconds: Option<(u64, u64)>,
-        /// Who rehearses now.
+        /// The nodes that are currently rehearsing.
         nodes: Vec<Named>,
     },
-    /// The voters, before all rows are looked at.
+    /// Verification has not started. It starts once every voter is ready.
     RowsToBegin,
-    /// A node that looks at all rows.
-    Rows {
-        /// Which.
-        node: Named,
-    },
-    /// Somebody to approve of rows that do not come through.
+    /// A node is still verifying the stored rows.
+    Rows { node: Named },
+    /// An operator must approve the rows that failed verification.
     ApprovalOfRows {
-        /// Of which change.
         change: ChangeId,
-        /// Who found them.
+        /// The node that found the rows.
         node: Named,
-        /// What it found.
+        /// The verification's results.
         tally: RowTally,
     },
-    /// An index that is to have all rows.
+    /// An index is still being backfilled, or has rows that it cannot accept.
     Index {
-        /// How far it is.
+        /// The backfill's progress.
         ahead: IndexAhead,
     },
-    /// A table that is to have all rows that move there.
+    /// A move has not finished, or has rows that it cannot move.
     Moved {
-        /// How far it is.
+        /// The move's progress.
         ahead: MoveAhead,
     },
-    /// A table that is to have all rows of another cluster.
+    /// A table has not received all rows from the source cluster.
     Arrival {
-        /// How far it is.
+        /// The copy's progress.
         ahead: ArrivalAhead,
     },
-    /// The cluster that hands over.
+    /// The source cluster of a takeover has not handed over.
     OtherCluster {
-        /// Which.
+        /// The source cluster.
         cluster: ClusterId,
-        /// Whether it has stopped for it.
+        /// Whether the source cluster is already fenced.
         is_fenced: bool,
     },
-    /// A node that could not do with connections as they are to be, or has not said.
+    /// A node cannot work with the planned connection security, or has not reported.
     Secured {
-        /// Which.
         node: Named,
-        /// Why not; empty: it has not said.
+        /// The node's reason, or an empty string if it has not reported.
         reason: String,
     },
-    /// A member that holds the level.
-    Release {
-        /// Which.
-        node: Named,
-    },
-    /// A newer binary.
+    /// A member holds the level.
+    Release { node: Named },
+    /// A member needs a newer binary.
     Binary {
-        /// Of which member.
         node: Named,
-        /// The highest level that its binary knows.
+        /// The highest level that the member's binary supports.
         level_max: Level,
     },
-    /// A majority that could apply on.
+    /// Without the excluded members, no quorum could continue to apply entries.
     Majority,
-    /// A member that is to vote, and does not have the log yet.
-    CaughtUp {
-        /// Which.
-        node: Named,
-    },
+    /// A future voter has not caught up with the log.
+    CaughtUp { node: Named },
 }
 
 impl Awaited {
-    /// Its stable name in the public API.
+    /// Returns the stable code used in the public API.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -205,7 +188,7 @@ fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &Named, reason: &str) -> 
     }
 }
 
-/// What it waits for and what to do about it.
+/// Describes the blocker and its remedy.
 impl fmt::Display for Awaited {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

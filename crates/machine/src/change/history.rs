@@ -1,5 +1,5 @@
-//! What happened to changes. The log's state holds it as data; words for it are written where somebody reads them, so that a better
-//! word makes no two nodes differ.
+//! The history of changes. Events are stored as data and turned into text only for display, so rewording a message
+//! cannot make nodes diverge. Level 1 is the exception: it stores the text.
 
 use std::fmt;
 
@@ -11,16 +11,16 @@ use crate::{
 
 use super::application::{Break, RowTally, Tally, unlike};
 
-/// One thing that happened to a change.
+/// One event in a change's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeEvent {
-    /// At which entry.
+    /// The entry that caused the event.
     pub index: Index,
-    /// At what log time.
+    /// The log time of that entry.
     pub time: TimeMs,
-    /// What.
+    /// The kind of event, with its details.
     pub what: Happened,
-    /// Why, in the words of whoever asked for it; empty where nobody gave a reason.
+    /// The reason that the requester gave, or an empty string.
     pub reason: String,
 }
 record!(ChangeEvent {
@@ -40,209 +40,204 @@ impl fmt::Display for ChangeEvent {
     }
 }
 
-/// What may happen to a change.
+/// The kinds of events in a change's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Happened {
-    /// Something that level 1 kept in words alone.
+    /// An event that is stored only as text, as all events are at level 1.
     Told {
-        /// For people.
+        /// The human-readable description.
         text: String,
     },
-    /// The change of an application was planned.
+    /// An application upgrade was planned.
     Planned {
-        /// The application.
         application: String,
-        /// The version in force then; none: it is installed.
+        /// The version that was active, or `None` for an installation.
         from: Option<Version>,
-        /// The version to come.
+        /// The target version.
         to: Version,
-        /// What it breaks.
+        /// The breaking changes.
         breaks: Vec<Break>,
-        /// Why it may.
+        /// The operator's reason for allowing the breaking changes.
         allowed: String,
     },
-    /// A node can run what the change brings.
+    /// A node reported that it is ready for the change.
     NodeReady {
-        /// Which.
         node: Named,
-        /// What it will run.
+        /// The digest of the instrumented module that the node will run.
         instrumented: Digest,
     },
-    /// A node cannot.
+    /// A node reported that it cannot run the change.
     NodeFailed {
-        /// Which.
         node: Named,
-        /// Why, for people.
+        /// The human-readable reason.
         reason: String,
     },
-    /// Nothing is left to be made ready.
+    /// Every required voter is ready.
     EveryVoterReady {
-        /// Whether the change goes on without some.
+        /// Whether some voters were excluded.
         others: bool,
     },
-    /// A voter has joined that is not ready.
+    /// A voter that is not ready has joined.
     VoterJoined,
-    /// The change goes on without nodes that cannot be reached.
+    /// The change proceeds without unreachable nodes.
     GoesOnWithout {
-        /// Which.
+        /// The excluded nodes.
         nodes: Vec<Named>,
     },
-    /// Two nodes that rehearsed the same commands came to two ends.
+    /// Two nodes rehearsed the same commands and got different results.
     RehearsedUnlike {
-        /// The entry that began the window.
+        /// The entry that opened the window.
         window: Index,
     },
-    /// The first command came out otherwise in a rehearsal.
+    /// A rehearsal found its first difference.
     CameOutOtherwise {
-        /// Which, if the nodes kept one.
+        /// The command that differed, if the nodes retained a sample.
         sample: Option<Sample>,
     },
-    /// A rehearsal has seen all that it was to see.
+    /// A rehearsal reached its planned number of commands and duration.
     Rehearsed {
-        /// What came of it.
+        /// The rehearsal's results.
         tally: Tally,
     },
-    /// A node has looked at all rows.
+    /// A node finished verifying the stored rows.
     RowsVerified {
-        /// Which.
         node: Named,
-        /// What it found.
+        /// The verification's results.
         tally: RowTally,
     },
-    /// What a change waited for was approved of.
+    /// An operator approved the findings that blocked the change.
     Approved {
-        /// What came out otherwise in its rehearsal.
+        /// Whether the rehearsal's differences were approved.
         rehearsal: bool,
-        /// Rows that do not come through.
+        /// Whether rows that failed verification or a move were approved.
         rows: bool,
     },
-    /// The new version answers.
+    /// The new version became active.
     Switched {
-        /// Which.
+        /// The new version.
         to: Version,
-        /// From which entry on.
+        /// The first entry that the new version applies.
         from_index: Index,
-        /// There is no way back.
+        /// Whether the change was finalized at the same time.
         finalized: bool,
     },
-    /// Nobody has to confirm it any more.
+    /// The change was confirmed, which cancels its deadline.
     Confirmed,
-    /// There is no way back any more.
+    /// The change was finalized, and can no longer be reverted.
     Finalized {
-        /// To this version.
+        /// The version that is now permanent.
         to: Version,
     },
-    /// The version before answers again.
+    /// The previous version became active again.
     Reverted {
-        /// Which.
+        /// The restored version.
         to: Version,
-        /// From which entry on.
+        /// The first entry that the restored version applies.
         from_index: Index,
     },
-    /// The change took itself back.
+    /// The change was reverted automatically.
     TakenBack {
-        /// What for.
+        /// The safeguard that was triggered.
         trigger: Trigger,
-        /// In more detail, where the plan has that kept.
+        /// The detailed cause, if the plan records it.
         cause: Option<RevertCause>,
-        /// The version that answers again.
+        /// The restored version.
         to: Version,
-        /// From which entry on.
+        /// The first entry that the restored version applies in full.
         from_index: Index,
-        /// From which command of the entry at hand on; 0: that one is answered by it whole.
+        /// The position of the first command in the current entry that the restored version ran. It is 0 if that
+        /// version ran the whole entry.
         place: u64,
     },
-    /// The change was given up before its switch.
+    /// The change was aborted before its switch.
     Aborted,
     /// The cluster's level was raised.
     LevelRaised {
-        /// To.
+        /// The new level.
         level: Level,
-        /// From which entry on it counts.
+        /// The first entry to which the new level applies.
         from_index: Index,
-        /// Members that need a newer binary before they apply on.
+        /// Members that need a newer binary before they can continue to apply entries.
         without: Vec<Named>,
     },
-    /// Other voters were planned.
+    /// A membership change was planned.
     MembersPlanned {
-        /// Who comes.
+        /// The new voters.
         added: Vec<Named>,
-        /// Who goes.
+        /// The members to remove.
         removed: Vec<Named>,
     },
-    /// The Raft group changes to them.
+    /// The Raft group started to change to the planned voters.
     MembersSwitched,
-    /// It has.
+    /// The Raft group completed the change.
     MembersChanged,
-    /// Rows of another cluster are to come.
+    /// A migration from another cluster was planned.
     MigrationPlanned {
-        /// Of which application.
+        /// The migrated application.
         application: String,
-        /// The other cluster.
+        /// The source cluster.
         cluster: ClusterId,
     },
-    /// All rows have come that were there.
+    /// The initial copy of the rows finished.
     MigrationComplete {
-        /// So many were written.
+        /// The number of rows written.
         rows: u64,
-        /// Changes there come too.
+        /// Whether the migration continues to replicate the source's writes.
         follows: bool,
     },
-    /// No more rows come.
+    /// The migration was stopped.
     MigrationStopped,
-    /// This cluster is to take over from another one.
+    /// A takeover from another cluster was planned.
     TakeoverPlanned {
-        /// Which.
+        /// The source cluster.
         cluster: ClusterId,
-        /// What stays behind there.
+        /// The data that the takeover excludes.
         left_behind: Vec<String>,
     },
-    /// That one has stopped for it.
+    /// The source cluster was fenced.
     OtherFenced {
-        /// At that entry of its own.
+        /// The index of the fence in the source cluster's log.
         fence: Index,
     },
-    /// This cluster serves its clients.
+    /// This cluster started to serve the source cluster's clients.
     TakenOver {
-        /// From which entry on.
+        /// The first entry at which this cluster serves them.
         from_index: Index,
-        /// Though nobody knows whether the other one still does.
+        /// Whether the takeover was forced, without knowing whether the source cluster still serves.
         forced: bool,
     },
-    /// An operator has given it up, if that is still possible.
+    /// An operator aborted the takeover. This has no effect if the source cluster has already handed over.
     TakeoverGivenUp,
-    /// The other cluster serves on.
-    TakeoverFailed {
-        /// Why.
-        reason: String,
-    },
-    /// What is written here does not go back any more.
+    /// The takeover failed, and the source cluster continues to serve.
+    TakeoverFailed { reason: String },
+    /// The takeover was finalized, so writes are no longer replicated back.
     TakeoverFinalized {
-        /// To that cluster.
+        /// The former source cluster.
         cluster: ClusterId,
     },
-    /// The other cluster has taken over again.
+    /// The former source cluster took over again.
     TakeoverReverted {
-        /// Which.
+        /// The former source cluster.
         cluster: ClusterId,
     },
-    /// Connections are to be secured in another way.
+    /// A change of connection security was planned.
     SecurityPlanned {
-        /// What is to be taken, for people.
+        /// A human-readable description of the connections that nodes will accept.
         what: String,
     },
-    /// Somebody has come again who could not do with it.
+    /// A node is no longer ready, because a client or peer has appeared that could not connect under the planned
+    /// settings.
     SecurityWaits,
-    /// They are.
+    /// The planned security settings took effect.
     SecuritySwitched {
-        /// Nothing but TLS is taken.
+        /// Whether only TLS connections are accepted.
         tls_only: bool,
-        /// There is no way back.
+        /// Whether the change was finalized at the same time.
         finalized: bool,
     },
-    /// They are secured as before.
+    /// The previous security settings were restored.
     SecurityReverted,
-    /// There is no way back any more.
+    /// The security change was finalized, and can no longer be reverted.
     SecurityFinalized,
 }
 variants!(Happened {
@@ -285,12 +280,10 @@ variants!(Happened {
     37 SecurityFinalized {},
 });
 
-/// A node, with the name that it had then.
+/// A node, with the name that it had at the time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Named {
-    /// Its id.
     pub node: NodeId,
-    /// Its name.
     pub name: String,
 }
 record!(Named { node, name });
@@ -301,33 +294,33 @@ impl fmt::Display for Named {
     }
 }
 
-/// What makes a change take itself back.
+/// The safeguard that caused an automatic revert.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trigger {
-    /// Nobody has confirmed it in time.
+    /// The change was not confirmed in time.
     Unconfirmed,
     /// The new version failed on a command, and the old one did not.
     Failed {
         /// The new version.
         new: Version,
-        /// The old one.
+        /// The old version.
         old: Version,
         /// The command's name.
         command: String,
-        /// Its entry.
+        /// The entry that contains the command.
         index: Index,
     },
-    /// The new version refused more than it may of what the old one would have applied.
+    /// The new version refused too many commands that the old one would have applied.
     Refused {
         /// The new version.
         new: Version,
-        /// The old one.
+        /// The old version.
         old: Version,
-        /// So many commands.
+        /// The number of such refusals.
         refusals: u64,
-        /// The last one's name.
+        /// The name of the last refused command.
         command: String,
-        /// Its entry.
+        /// The entry that contains that command.
         index: Index,
     },
 }
@@ -338,7 +331,7 @@ variants!(Trigger {
 });
 
 impl Happened {
-    /// Its stable name in the public API.
+    /// Returns the stable code used in the public API.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -450,7 +443,7 @@ impl fmt::Display for Happened {
     }
 }
 
-/// What happens to changes that concern another cluster too.
+/// Formats the events of migrations and takeovers.
 fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &Happened) -> fmt::Result {
     match what {
         Happened::MigrationPlanned { application, cluster } => arriving(formatter, application, *cluster),
@@ -475,7 +468,7 @@ fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &Happened) -> fmt:
     }
 }
 
-/// What happens to changes of how connections are secured.
+/// Formats the events of security changes.
 fn of_connections(formatter: &mut fmt::Formatter<'_>, what: &Happened) -> fmt::Result {
     let back = |finalized| if finalized { "" } else { "; there is a way back" };
     match what {
@@ -633,20 +626,20 @@ impl fmt::Display for Trigger {
     }
 }
 
-/// Names for a sentence.
+/// Joins node names with "and", for use in a sentence.
 pub(super) fn all(nodes: &[Named]) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     names.join(" and ")
 }
 
 impl Catalog {
-    /// A node, with its name.
+    /// Returns a node with its current name.
     pub(crate) fn named(&self, node: NodeId) -> Named {
         let name = self.node_name(node);
         Named { node, name }
     }
 
-    /// An event as this cluster's level keeps it.
+    /// Builds an event in the form that the cluster's level stores.
     pub(super) fn event(&self, (index, time): (Index, TimeMs), what: Happened, reason: &str) -> ChangeEvent {
         let event = ChangeEvent {
             index,
@@ -660,12 +653,12 @@ impl Catalog {
         }
     }
 
-    /// Notes what happened to a change.
+    /// Appends an event to a change's history.
     pub(crate) fn note(&mut self, id: ChangeId, at: (Index, TimeMs), what: Happened) {
         self.note_with(id, at, what, "");
     }
 
-    /// The same, with the reason that somebody gave.
+    /// Appends an event to a change's history, with the requester's reason.
     pub(super) fn note_with(&mut self, id: ChangeId, at: (Index, TimeMs), what: Happened, reason: &str) {
         let event = self.event(at, what, reason);
         if let Some(change) = self.changes.get_mut(&id) {
@@ -674,7 +667,7 @@ impl Catalog {
     }
 }
 
-/// An event as level 1 has it.
+/// An event in the level 1 format, which stores only text.
 struct Told {
     index: Index,
     time: TimeMs,
@@ -704,7 +697,7 @@ impl From<Told> for ChangeEvent {
     }
 }
 
-/// Appends a history in the form of that level.
+/// Encodes a history in the format of `level`.
 pub(super) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
     match level >= Feature::WordlessDigests.level() {
         true => {
@@ -715,7 +708,7 @@ pub(super) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads it back.
+/// Decodes a history in the format of `level`.
 ///
 /// # Errors
 /// See [`Error`].

@@ -1,4 +1,4 @@
-//! What every kind of change goes through: it is planned, nodes make themselves ready, steps are taken, and it ends.
+//! The lifecycle that all kinds of change share: planning, preparation on each node, steps, and completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::{
     Stage, Step, Subject, TimeMs, indexes, limits, moves,
 };
 
-/// Keeps the record of a change that was planned by the entry at `index`.
+/// Creates the record of a change that the entry at `at` has planned.
 pub(super) fn begin(
     catalog: &mut Catalog,
     at: (Index, TimeMs),
@@ -29,11 +29,11 @@ pub(super) fn begin(
     id
 }
 
-/// A node's report on what a change needs.
+/// Records a node's readiness for a change.
 pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, report: NodeReady) -> Decision {
     let node = catalog.named(report.node);
     if let Some(absent) = catalog.absent.get_mut(&report.change) {
-        // It is back, and counts again.
+        // The node has returned, so it is required again.
         absent.remove(&report.node);
         catalog.absent.retain(|_, nodes| !nodes.is_empty());
     }
@@ -56,7 +56,7 @@ pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, repo
     Decision::Done { index }
 }
 
-/// Moves changes between preparing and ready, after a report or a change of members.
+/// Moves upgrades between `Preparing` and `Ready`, after a readiness report or a membership change.
 pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs) {
     let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
     let running: Vec<(ChangeId, BTreeSet<NodeId>)> = running.map(|(id, ..)| (id, catalog.awaited(id))).collect();
@@ -81,14 +81,15 @@ pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs
     }
 }
 
-/// Takes a step of a change, or says why not.
+/// Performs a step of a change, or rejects it.
 pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, asked: &ChangeStep) -> Decision {
     let Some(change) = catalog.changes.get(&asked.change) else {
         return refused("unknown_change", format!("there is no change {}", asked.change));
     };
     let stage = change.stage;
     let taken = match (asked.step, stage) {
-        // The group has not begun to change: too few of the new voters may answer.
+        // The Raft configuration has not started to change, for example because too few of the new voters are
+        // reachable.
         (Step::Abort, Stage::Switched) if members::has_not_begun(catalog, &change.subject) => {
             members::take(catalog, index, (asked.change, asked.step))
         }
@@ -105,9 +106,9 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, asked
             Subject::Migration(_) => migration::take(catalog, asked.change, asked.step),
             Subject::Takeover(_) => takeover::take(catalog, asked.change, asked.step),
             Subject::Security(_) => security::take(catalog, index, (asked.change, asked.step)),
-            // The Raft group is changing, and comes to the end of it.
+            // The Raft configuration is already changing, and that must run to completion.
             Subject::Members(_) => Err(step_refused(asked, change)),
-            // It is done with its first entry.
+            // A level raise is complete with its only entry.
             Subject::Level(_) => Err(step_refused(asked, change)),
         },
         (Step::Switch | Step::Finalize | Step::Revert | Step::Abort | Step::Confirm | Step::Approve, _) => {
@@ -117,7 +118,8 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, asked
     match taken {
         Ok(what) => {
             catalog.note_with(asked.change, (index, time), what, &asked.reason);
-            // One that the group knows nothing of goes without an entry of the group's own.
+            // Dropping a node that never joined the Raft group produces no configuration entry, so complete the change
+            // now.
             members::settle(catalog, (index, time));
             Decision::Done { index }
         }
@@ -126,7 +128,7 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, asked
 }
 
 fn step_refused(asked: &ChangeStep, change: &Change) -> Decision {
-    // Behind "which is", and its stage.
+    // This text follows "which is STAGE:" in the message.
     let why = match (asked.step, change.stage) {
         (_, Stage::Switched) if matches!(change.subject, Subject::Members(_)) => {
             "the voters change, and that comes to its end"
@@ -171,14 +173,14 @@ pub(super) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<Happened, D
     }
 }
 
-/// Changes that nobody confirmed in time, as of `time`.
+/// Returns the changes whose confirmation deadline has passed at `time`.
 pub(crate) fn overdue(catalog: &Catalog, time: TimeMs) -> Vec<ChangeId> {
     let overdue = |guarded: &Guarded| guarded.deadline.is_some_and(|deadline| deadline <= time);
     let ids = catalog.guarded.iter().filter(|(_, guarded)| overdue(guarded));
     ids.map(|(id, _)| *id).collect()
 }
 
-/// Looks at a change as of `now` (log time). A change that has ended, or is not there, waits for nothing.
+/// Reports on a change as of log time `now`. A finished or unknown change has no blockers.
 #[must_use]
 pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     match catalog.changes.get(&id).map(|change| (change, &change.subject)) {
@@ -191,7 +193,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     }
 }
 
-/// A change comes to its end: it waits for nothing any more.
+/// Moves a change to a final stage, and clears its deadline, rehearsal windows and excluded voters.
 pub(super) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
     if let Some(guarded) = catalog.guarded.get_mut(&id) {
         guarded.deadline = None;

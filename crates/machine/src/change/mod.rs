@@ -1,6 +1,6 @@
-//! Changes: what may begin, what comes next, what it waits for. All of it pure: facts in the catalog in, decision out.
+//! Changes: their preconditions, next steps and blockers. All functions are pure, and decide only from the catalog.
 //!
-//! Each kind of change has a folder with everything of it.
+//! Each kind of change has its own module.
 
 pub(crate) mod application;
 mod blocker;

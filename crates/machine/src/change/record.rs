@@ -1,4 +1,4 @@
-//! What is known of a change, whatever it changes.
+//! The record that the catalog stores for every kind of change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,40 +10,40 @@ use crate::{
     numbered,
 };
 
-/// A change that was planned.
+/// A planned change and its state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// What it changes, and all that only its kind has.
+    /// The kind of change, with the state that is specific to that kind.
     pub subject: Subject,
-    /// Where it stands.
+    /// The current stage.
     pub stage: Stage,
-    /// What each node that has reported found.
+    /// The latest readiness report of each node.
     pub readiness: BTreeMap<NodeId, Readiness>,
-    /// The switch entry, once there is one: what it switches on counts from the next entry on.
+    /// The index of the switch entry, once the change has switched. The change takes effect from the next entry.
     pub switch_index: Option<Index>,
-    /// What happened, in order.
+    /// The change's events, in log order.
     pub history: Vec<ChangeEvent>,
 }
 
-/// What a change changes.
+/// The kind of a change, and the object that it modifies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
-    /// The version of an application.
+    /// An upgrade or installation of an application.
     Application(Upgrade),
-    /// The cluster's level. There are such records from level 2 on.
+    /// A raise of the cluster's level. Recorded from level 2.
     Level(Raise),
-    /// Who votes. From level 2 on.
+    /// A membership change. Requires level 2.
     Members(Roster),
-    /// Which rows come from another cluster. From level 2 on.
+    /// A migration from another cluster. Requires level 2.
     Migration(Migration),
-    /// Whose clients this cluster serves. From level 2 on.
+    /// A takeover of another cluster's clients. Requires level 2.
     Takeover(Takeover),
-    /// How connections are secured. From level 2 on.
+    /// A change of connection security. Requires level 2.
     Security(Securing),
 }
 
 impl Subject {
-    /// The kind of change, by its stable name in the public API.
+    /// Returns the stable name of the kind of change, as used in the public API.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -57,7 +57,7 @@ impl Subject {
     }
 }
 
-/// For people: behind it stands what happens to it.
+/// Formats the subject as a noun phrase, which messages follow with the change's status.
 impl fmt::Display for Subject {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -103,41 +103,40 @@ fn ids(nodes: &BTreeSet<NodeId>) -> String {
     ids.join(", ")
 }
 
-/// The change of one application from one version to another.
+/// An upgrade of one application from one version to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upgrade {
-    /// The application.
     pub application: String,
-    /// The version in force when it was planned; none for an installation.
+    /// The version that was active when the upgrade was planned, or `None` for an installation.
     pub from: Option<Version>,
-    /// The version to come.
+    /// The target version.
     pub to: Version,
-    /// Finalize by itself once switched.
+    /// Whether to finalize automatically at the switch.
     pub finalize: bool,
-    /// Tables of the version it came from, for the way back.
+    /// The previous version's tables, which a revert restores.
     pub tables_before: BTreeMap<String, TableId>,
 }
 
-/// Where a change stands.
+/// The stage of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
-    /// Accepted; nodes make themselves ready.
+    /// The change was accepted, and the nodes are preparing for it.
     Preparing,
-    /// Every voter is ready; the switch can come.
+    /// Every voter is ready, so the change can switch.
     Ready,
-    /// What it brings counts; there is a way back.
+    /// The change is in effect, and can be reverted.
     Switched,
-    /// Done for good.
+    /// The change is permanent.
     Finalized,
-    /// Given up before the switch.
+    /// The change was cancelled before its switch.
     Aborted,
-    /// Taken back after the switch.
+    /// The change was rolled back after its switch.
     Reverted,
 }
 numbered!(Stage { Preparing = 1, Ready = 2, Switched = 3, Finalized = 4, Aborted = 5, Reverted = 6 });
 
 impl Stage {
-    /// Whether nothing more will happen.
+    /// Returns whether the change has ended.
     #[must_use]
     pub fn is_final(self) -> bool {
         match self {
@@ -146,7 +145,7 @@ impl Stage {
         }
     }
 
-    /// The stable name in the public API.
+    /// Returns the stable name used in the public API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -161,7 +160,7 @@ impl Stage {
 }
 
 impl Change {
-    /// What it is to an application, if it changes one.
+    /// Returns the upgrade, if this change is an application upgrade.
     #[must_use]
     pub fn upgrade(&self) -> Option<&Upgrade> {
         match &self.subject {
@@ -187,26 +186,26 @@ impl Change {
 }
 
 impl Catalog {
-    /// The changes of applications.
+    /// Returns all retained application upgrades.
     pub fn upgrades(&self) -> impl DoubleEndedIterator<Item = (ChangeId, &Change, &Upgrade)> {
         let changes = self.changes.iter();
         changes.filter_map(|(id, change)| Some((*id, change, change.upgrade()?)))
     }
 
-    /// That change, if it changes an application.
+    /// Returns a change together with its upgrade, if it is an application upgrade.
     #[must_use]
     pub fn upgrade_record(&self, id: ChangeId) -> Option<(ChangeId, &Change, &Upgrade)> {
         let change = self.changes.get(&id)?;
         Some((id, change, change.upgrade()?))
     }
 
-    /// What that change is to an application, if it changes one.
+    /// Returns the upgrade of a change, if it is an application upgrade.
     #[must_use]
     pub fn upgrade(&self, id: ChangeId) -> Option<&Upgrade> {
         self.changes.get(&id)?.upgrade()
     }
 
-    /// The change of that application that has not ended.
+    /// Returns the application's running change, if any.
     #[must_use]
     pub fn running_change(&self, application: &str) -> Option<(ChangeId, &Change, &Upgrade)> {
         let is_running = |(_, change, upgrade): &(_, &Change, &Upgrade)| {
@@ -216,7 +215,8 @@ impl Catalog {
     }
 }
 
-/// Changes of applications as every format has them, but for their history, which has the form of the cluster's `level`.
+/// Encodes the application upgrades. The format is the same at every level, except for the history, whose format
+/// depends on `level`.
 pub(crate) fn encode_upgrades(changes: &BTreeMap<ChangeId, Change>, level: Level, out: &mut Vec<u8>) {
     let upgrades = || {
         changes
@@ -238,7 +238,7 @@ pub(crate) fn encode_upgrades(changes: &BTreeMap<ChangeId, Change>, level: Level
     }
 }
 
-/// Reads them back.
+/// Decodes the application upgrades.
 ///
 /// # Errors
 /// See [`Error`].
@@ -270,14 +270,15 @@ fn decode_upgrade(reader: &mut Reader<'_>, level: Level) -> Result<Change, Error
     })
 }
 
-/// Changes of the cluster itself, which no binary of level 1 knows: they lie behind all that it reads.
+/// Encodes all other changes. Level 1 binaries do not know these kinds, so they are stored after everything that those
+/// binaries read.
 pub(crate) fn encode_others(changes: &BTreeMap<ChangeId, Change>, level: Level, out: &mut Vec<u8>) {
     let others = || changes.iter().filter(|(_, change)| change.upgrade().is_none());
     put_varint(others().count() as u64, out);
     for (id, change) in others() {
         id.encode(out);
         match &change.subject {
-            // They lie elsewhere.
+            // `encode_upgrades` encodes these.
             Subject::Application(_) => continue,
             Subject::Level(raise) => {
                 out.push(2);
@@ -307,7 +308,7 @@ pub(crate) fn encode_others(changes: &BTreeMap<ChangeId, Change>, level: Level, 
     }
 }
 
-/// Reads them back.
+/// Decodes the changes that are not application upgrades.
 ///
 /// # Errors
 /// See [`Error`].

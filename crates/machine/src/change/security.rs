@@ -1,8 +1,9 @@
-//! How connections are secured changes while the cluster serves: to TLS alone and back, and from one authority to another.
+//! Online changes of connection security: requiring TLS or allowing plaintext again, and rotating certificate
+//! authorities (CAs).
 //!
-//! Certificates and keys lie in the files of each node. The log has what counts for all of them: whether anything else than TLS is taken,
-//! which authorities are trusted beside those in the files, and which no longer. Every voter says whether it could do with what is to
-//! come, and whether those could who have come to it lately.
+//! Certificates and keys are stored in each node's files. The log contains the cluster-wide settings: whether TLS is
+//! required, which CAs are trusted in addition to those in the files, and which are distrusted. Every voter reports
+//! whether it, and the clients that have recently connected to it, could work with the planned settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +17,14 @@ use crate::{
     Subject, TimeMs, limits, record,
 };
 
-/// What counts for the connections of all nodes.
+/// The connection security settings that apply to all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Security {
-    /// Nothing but TLS is taken.
+    /// Whether only TLS connections are accepted.
     pub tls_only: bool,
-    /// Certificates of authorities that are trusted beside those in the nodes' files, by SHA-256.
+    /// CA certificates that are trusted in addition to those in the nodes' files, by SHA-256 fingerprint.
     pub trusted: BTreeMap<Digest, Bytes>,
-    /// Authorities that are trusted no longer, whatever the files say.
+    /// The fingerprints of CAs that are no longer trusted, even if the files contain them.
     pub distrusted: BTreeSet<Digest>,
 }
 record!(Security {
@@ -32,12 +33,12 @@ record!(Security {
     distrusted
 });
 
-/// Plans that connections are secured in that way.
+/// The plan of a change of connection security.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanSecurity {
-    /// What is to count.
+    /// The new settings.
     pub security: Security,
-    /// Finalize by itself once switched.
+    /// Whether to finalize automatically at the switch.
     pub finalize: bool,
 }
 record!(PlanSecurity { security, finalize });
@@ -47,14 +48,14 @@ impl PlanSecurity {
     pub const UNCHANGED: &str = "connections are secured like that already";
 }
 
-/// A change of it.
+/// A change of connection security.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Securing {
-    /// What counted.
+    /// The previous settings.
     pub before: Security,
-    /// What is to count.
+    /// The new settings.
     pub after: Security,
-    /// Finalize by itself once switched.
+    /// Whether to finalize automatically at the switch.
     pub finalize: bool,
 }
 record!(Securing {
@@ -81,7 +82,7 @@ impl std::fmt::Display for Securing {
 }
 
 impl Catalog {
-    /// The change of how connections are secured that has not ended.
+    /// Returns the running security change, if any.
     #[must_use]
     pub fn securing(&self) -> Option<(ChangeId, &Change, &Securing)> {
         self.changes.iter().find_map(|(id, change)| match &change.subject {
@@ -91,7 +92,7 @@ impl Catalog {
     }
 }
 
-/// Plans it, or says why not.
+/// Plans a security change, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurity) -> Decision {
     let PlanSecurity { security, finalize } = plan;
     let before = catalog.cluster.security.clone();
@@ -126,7 +127,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
     Decision::Planned(lifecycle::begin(catalog, at, Subject::Security(securing), (what, "")))
 }
 
-/// Notes that every voter is ready, or is not any more.
+/// Moves the running security change between `Preparing` and `Ready`.
 pub(super) fn settle(catalog: &mut Catalog, index: Index, time: TimeMs) {
     let Some((id, change, _)) = catalog.securing() else {
         return;
@@ -161,7 +162,7 @@ fn waits_for(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
     waits.collect()
 }
 
-/// What it waits for, and what is due.
+/// Returns the change's blockers, and the step that is due.
 pub(super) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report {
     match change.stage {
         Stage::Preparing | Stage::Ready => {
@@ -173,7 +174,7 @@ pub(super) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report
     }
 }
 
-/// Takes a step that its stage allows.
+/// Performs a step that the change's stage allows.
 pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, Step)) -> Result<Happened, Decision> {
     let unknown = || refused("unknown_change", format!("there is no change {id}"));
     let change = catalog.changes.get(&id).ok_or_else(unknown)?;

@@ -1,4 +1,5 @@
-//! Who asks for the requests of an entry: behind them all, since many are of the same few.
+//! Encoding of the callers of an entry's requests. The callers are listed once, after all requests, because many
+//! requests share a caller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use super::Request;
 use crate::Caller;
 use crate::codec::{Codec, Error, Reader, put_varint};
 
-/// Requests of clients some of which have shown who they are.
+/// A batch of requests, at least one of which has an authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestsBy(pub Vec<Request>);
 
@@ -26,7 +27,7 @@ impl Codec for RequestsBy {
     }
 }
 
-/// A request with whoever asks for it, as it goes from node to node.
+/// A request that is encoded together with its caller, for forwarding between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CalledRequest(pub Request);
 
@@ -46,7 +47,8 @@ impl Codec for CalledRequest {
     }
 }
 
-/// Appends each caller once, and for each request which of them it is, from 1; 0 for one that has shown nothing.
+/// Appends the list of distinct callers, followed by each request's 1-based index into that list. An anonymous request
+/// has index 0.
 pub(super) fn put<'a>(callers: impl Iterator<Item = Option<&'a Arc<Caller>>> + Clone, out: &mut Vec<u8>) {
     let mut places = BTreeMap::new();
     let mut listed = Vec::new();
@@ -63,7 +65,7 @@ pub(super) fn put<'a>(callers: impl Iterator<Item = Option<&'a Arc<Caller>>> + C
     }
 }
 
-/// Reads them back, for so many requests.
+/// Decodes the callers of `count` requests. This is the inverse of [`put`].
 pub(super) fn read(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Option<Arc<Caller>>>, Error> {
     let listed: Vec<Caller> = Codec::decode(reader)?;
     let listed: Vec<Arc<Caller>> = listed.into_iter().map(Arc::new).collect();

@@ -1,5 +1,4 @@
-//! Every kind of entry there is, in one table: its number in the log, what it holds, and what is particular about it. What it does
-//! stands in [`crate::apply`].
+//! The table of all entry kinds, with the number, body and flags of each. [`crate::apply`] implements their effects.
 
 use super::{
     ChangeStep, CommitConsumer, Genesis, GoOnWithout, ModuleChunk, NodeReady, PinConsumer, PlanApplication,
@@ -15,18 +14,20 @@ use crate::{
     TakeRows, Verified, kafka,
 };
 
-/// What is particular about a kind of entry.
+/// A property of an entry kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trait {
-    /// It may stand before the cluster has begun.
+    /// The entry may precede the genesis entry.
     First,
-    /// Any node may bring it into the log, by way of the leader: it says something of that node.
+    /// The entry reports on a node, so any node may submit it through the leader.
     NodesOwn,
-    /// It makes room on disks, brings a change to its end, or says what a node has found: it may use the reserve.
+    /// The entry may use the reserved disk space, because it frees space, completes a change or carries a node's
+    /// report.
     Relief,
-    /// Clients wait for it: only a cluster that serves them applies it.
+    /// The entry acts for clients, so only a cluster that is serving clients applies it.
     Clients,
-    /// The cluster must have that feature before one is proposed: a node of an earlier release would stop at it.
+    /// The cluster must have enabled the feature before the entry is proposed. A node of an earlier release would park
+    /// at the entry.
     Since(Feature),
 }
 
@@ -39,14 +40,14 @@ macro_rules! kinds {
         }
 
         impl Body {
-            /// Its number in the log, which no other kind ever gets.
+            /// Returns the number that identifies this kind in the log. Numbers are never reused.
             pub(crate) fn number(&self) -> u64 {
                 match self {
                     $(Body::$kind { .. } => $number,)*
                 }
             }
 
-            /// Its name, which stays: the audit tells it.
+            /// Returns the name of this kind. Names are written to the audit stream, so they must not change.
             pub(crate) fn name(&self) -> &'static str {
                 match self {
                     $(Body::$kind { .. } => stringify!($kind),)*
@@ -82,111 +83,112 @@ macro_rules! kinds {
 kinds! {
     /// The first entry of a cluster.
     1 Genesis(body: Genesis) [First];
-    /// Requests of clients, packed.
+    /// A batch of client requests.
     2 Requests(body: Vec<Request>) [];
     /// Opens a session, whose id is derived from this entry's index.
     3 OpenSession [Clients];
-    /// A piece of a module.
+    /// A chunk of a module upload.
     4 ModuleChunk(body: ModuleChunk) [];
-    /// Plans the change of an application to a version.
+    /// Plans the installation or upgrade of an application.
     5 PlanApplication(body: PlanApplication) [];
-    /// A node says whether it can run what a change needs.
+    /// Reports whether a node can run the code that a change requires.
     6 NodeReady(body: NodeReady) [NodesOwn, Relief];
     /// A step of a change.
     7 ChangeStep(body: ChangeStep) [];
-    /// A node's name and addresses; gives a new node its id.
+    /// Records a node's name and addresses, and assigns an id to a new node.
     8 RegisterNode(body: RegisterNode) [NodesOwn, Relief];
-    /// Nothing but the time.
+    /// Only advances the log time.
     9 Tick [First, Relief];
     /// Raises the level.
     10 RaiseLevel(body: Level) [];
-    /// Moves a named consumer of a stream, or makes it.
+    /// Moves or creates a named consumer of a stream.
     11 CommitConsumer(body: CommitConsumer) [Clients];
-    /// Forgets a named consumer.
+    /// Removes a named consumer.
     12 RemoveConsumer(body: RemoveConsumer) [Clients];
-    /// Lets go of the oldest events of streams.
+    /// Trims the oldest events of streams.
     13 TrimStreams(body: TrimStreams) [Relief];
-    /// Marks where the nodes' digests are to be compared: before this entry.
+    /// Starts a comparison of the nodes' digests as of just before this entry.
     14 MarkDigest [NodesOwn];
-    /// What a node's digest was there.
+    /// Reports a node's digest at a mark.
     15 ReportDigest(body: ReportDigest) [NodesOwn, Relief];
-    /// As [`Body::PlanApplication`], for a change that looks after itself once it has switched.
+    /// Like [`Body::PlanApplication`], but with safeguards that monitor the change after its switch.
     16 PlanGuarded(body: PlanGuarded) [];
     /// Takes an application out of service.
     17 RemoveApplication(body: RemoveApplication) [Relief];
-    /// Deletes some of a removed application's data.
+    /// Deletes a batch of a removed application's data.
     18 PurgeApplication(body: PurgeApplication) [Relief];
     /// Opens a window of a rehearsal.
     19 OpenWindow(body: OpenWindow) [];
-    /// What a node found in one.
+    /// Reports a node's results for a rehearsal window.
     20 Rehearsed(body: Rehearsed) [NodesOwn, Relief];
-    /// Brings rows into the newest shape.
+    /// Converts a batch of rows to the newest shape.
     21 ConvertRows(body: ConvertRows) [];
-    /// Steers that.
+    /// Pauses or resumes row conversion, or sets its rate.
     22 SteerConversion(body: SteerConversion) [];
-    /// Names the nodes that look at their rows before a switch.
+    /// Selects the nodes that verify their rows before a switch.
     23 AssignVerification(body: AssignVerification) [];
-    /// What one of them found.
+    /// Reports the result of a node's row verification.
     24 Verified(body: Verified) [NodesOwn, Relief];
-    /// Passes by an entry at which the program fails.
+    /// Skips an entry that the server fails to apply.
     25 SkipEntry(body: SkipEntry) [Relief];
     /// Pins a named consumer to a version of its stream's events.
     26 PinConsumer(body: PinConsumer) [Clients];
-    /// Lets a version go that nobody can call any more.
+    /// Retires a version that can no longer be called.
     27 LetGo(body: LetGo) [Relief];
-    /// Deletes a module that nothing needs.
+    /// Deletes an unreferenced module.
     28 DropModule(body: DropModule) [Relief];
-    /// Deletes some rows of a table that the version in force does not name.
+    /// Deletes a batch of rows from a table that the active version does not declare.
     29 PurgeTable(body: PurgeTable) [Relief, Since(Feature::KeptTables)];
-    /// Lets a change go on without voters that are down.
+    /// Lets a change proceed without voters that are down.
     30 GoOnWithout(body: GoOnWithout) [Since(Feature::AbsentVoters)];
-    /// As [`Body::RaiseLevel`], though some members do not know the level. These stop here until they have a newer binary.
+    /// Like [`Body::RaiseLevel`], but some members need not support the level. Those members park at this entry until
+    /// their binary is upgraded.
     31 RaiseWithout(body: RaiseWithout) [];
     /// Changes a setting of the cluster.
     32 ChangeSetting(body: ChangeSetting) [Relief, Since(Feature::Settings)];
-    /// Plans who votes.
+    /// Plans a change of the set of voters.
     33 PlanMembers(body: PlanMembers) [Relief, Since(Feature::Members)];
-    /// Says something of a member.
+    /// Records information about a member.
     34 NoteMember(body: NoteMember) [NodesOwn, Relief, Since(Feature::Members)];
-    /// The cluster goes on without a majority of its members. It is written into the log of a node that does not run.
+    /// Recovers the cluster from a lost quorum. The entry is written directly to the log of a stopped node.
     35 Recover(body: Recover) [Relief];
-    /// Puts rows into an index.
+    /// Backfills a batch of rows into an index.
     36 FillIndex(body: FillIndex) [Since(Feature::Indexes)];
-    /// Deletes some of an index that no version needs.
+    /// Deletes a batch of entries from an index that no version needs.
     37 DropIndex(body: DropIndex) [Relief, Since(Feature::Indexes)];
-    /// Switches the feed of a table on or off.
+    /// Enables or disables a table's feed.
     38 SwitchFeed(body: SwitchFeed) [Since(Feature::Feeds)];
-    /// Runs commands that applications have given themselves for now.
+    /// Runs the commands of the timers that are due.
     39 RunTimers(body: RunTimers) [Clients, Since(Feature::Timers)];
-    /// Moves rows into a table of a version to come.
+    /// Moves a batch of rows into a table of an upcoming version.
     40 FillTable(body: FillTable) [Since(Feature::Moves)];
-    /// Plans that rows come from another cluster.
+    /// Plans a migration from another cluster.
     41 PlanMigration(body: PlanMigration) [Since(Feature::Migrations)];
-    /// Takes some of them.
+    /// Imports a batch of a migration's rows.
     42 TakeRows(body: TakeRows) [Since(Feature::Migrations)];
-    /// Steers that.
+    /// Controls a migration, for example by pausing it.
     43 SteerMigration(body: SteerMigration) [Since(Feature::Migrations)];
-    /// Takes events of another cluster.
+    /// Imports a batch of events from another cluster.
     44 TakeEvents(body: TakeEvents) [Since(Feature::Takeovers)];
-    /// Another cluster takes over, or does not.
+    /// Advances or cancels the handover to another cluster.
     45 HandOver(body: HandOver) [Relief, Since(Feature::Takeovers)];
-    /// Plans that this cluster takes over from another one.
+    /// Plans a takeover from another cluster.
     46 PlanTakeover(body: PlanTakeover) [Since(Feature::Takeovers)];
-    /// How far that has come.
+    /// Records the progress of a takeover.
     47 StepTakeover(body: StepTakeover) [Relief, Since(Feature::Takeovers)];
-    /// As [`Body::Requests`], of clients that have shown who they are.
+    /// Like [`Body::Requests`], but includes the authenticated callers.
     48 RequestsBy(body: RequestsBy) [Since(Feature::Access)];
-    /// Any other kind, with whoever has asked for it.
+    /// Wraps an entry of any other kind, and records the principal that requested it.
     49 Asked(body: Box<Asked>) [Since(Feature::Access)];
-    /// Says who may do what.
+    /// Changes the access control configuration.
     50 ChangeAccess(body: ChangeAccess) [Relief, Since(Feature::Access)];
-    /// Plans how connections are secured.
+    /// Plans a change of the connection security settings.
     51 PlanSecurity(body: PlanSecurity) [Since(Feature::Access)];
-    /// Requests of Kafka's clients, packed.
+    /// A batch of requests from Kafka clients.
     52 Kafka(body: Vec<kafka::Request>) [Clients, Since(Feature::Topics)];
     /// Creates, changes or deletes a plain topic.
     53 ChangeTopic(body: kafka::ChangeTopic) [Relief, Since(Feature::Topics)];
-    /// Compacts a topic, or lets something expire.
+    /// Compacts a topic, or removes expired Kafka state.
     54 CleanTopics(body: kafka::Cleaning) [Relief, Since(Feature::Topics)];
     /// Retries or cancels failed timers.
     55 ResolveTimers(body: ResolveTimers) [Since(Feature::FailedTimers)];
@@ -196,7 +198,7 @@ impl Body {
     /// The number of [`Body::Asked`].
     pub(crate) const ASKED: u64 = 49;
 
-    /// Without whoever has asked for it.
+    /// Returns the inner body of a [`Body::Asked`], and any other body unchanged.
     #[must_use]
     pub fn bare(&self) -> &Body {
         match self {
@@ -205,30 +207,30 @@ impl Body {
         }
     }
 
-    /// Whether it may stand before [`Body::Genesis`].
+    /// Returns whether the entry is valid only after [`Body::Genesis`].
     pub(crate) fn needs_genesis(&self) -> bool {
         !self.particular().contains(&Trait::First)
     }
 
-    /// Whether any node may bring it into the log, and not only the leader.
+    /// Returns whether any node may submit the entry, rather than only the leader.
     #[must_use]
     pub fn is_nodes_own(&self) -> bool {
         self.bare().particular().contains(&Trait::NodesOwn)
     }
 
-    /// Whether only a cluster that serves clients applies it.
+    /// Returns whether the entry is applied only while the cluster is serving clients.
     #[must_use]
     pub fn is_clients(&self) -> bool {
         self.bare().particular().contains(&Trait::Clients)
     }
 
-    /// Whether it changes which versions answer.
+    /// Returns whether the entry can change which application versions are active.
     pub(crate) fn changes_applications(&self) -> bool {
         use Body::{PlanApplication, PlanGuarded, RemoveApplication};
         matches!(self, PlanApplication(_) | PlanGuarded(_) | RemoveApplication(_))
     }
 
-    /// Whether it may use what is kept in reserve on the disks. A step may where it brings a change to its end.
+    /// Returns whether the entry may use the reserved disk space. A change step may do so if it completes the change.
     #[must_use]
     pub fn is_relief(&self) -> bool {
         use super::Step::{Abort, Confirm, Finalize, Revert};
@@ -238,7 +240,7 @@ impl Body {
         }
     }
 
-    /// What the cluster must have before such an entry may be proposed.
+    /// Returns the feature that the cluster must have enabled before this entry is proposed.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         if let Body::PlanGuarded(planned) = self.bare()

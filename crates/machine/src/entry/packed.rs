@@ -1,4 +1,4 @@
-//! Requests as the bytes of an entry, without one value for each.
+//! Encoding and decoding of request batches without allocating a value for each request.
 
 use std::sync::Arc;
 
@@ -8,30 +8,30 @@ use super::{Claim, ENTRY_FORMAT, Entry, Request, callers};
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{Caller, TimeMs};
 
-/// The numbers of the two kinds of entries that have requests, as [`Body`](crate::Body) lists them.
+/// The numbers of the two entry kinds that contain requests. They must match the table in [`Body`](crate::Body).
 const REQUESTS: u64 = 2;
 const REQUESTS_BY: u64 = 48;
 
-/// Requests of an entry for which there is room at once. An entry says itself how many it has, and is not believed.
+/// The maximum number of requests to preallocate for. The count in an entry is not trusted.
 const REQUESTS_EXPECTED: usize = 1024;
 
-/// Requests in the form in which they stand in an entry, made once where they arrive.
+/// Requests in their entry encoding. They are encoded once, when they are received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PackedRequests {
     count: usize,
     bytes: Bytes,
-    /// Who asks for each; nobody, where none has shown who it is.
+    /// The caller of each request. Empty if all requests are anonymous.
     callers: Vec<Option<Arc<Caller>>>,
 }
 
 impl PackedRequests {
-    /// How many.
+    /// Returns the number of requests.
     #[must_use]
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// Bytes that they take in an entry.
+    /// Returns the size of the requests in an entry, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes.len()
@@ -64,7 +64,7 @@ impl From<&[Request]> for PackedRequests {
     }
 }
 
-/// An entry of requests, put together from their packed forms: the same bytes as encoding [`Body::Requests`].
+/// Builds an entry from encoded requests. The result is identical to the encoding of [`Body::Requests`].
 #[must_use]
 pub fn pack<'a>(time: TimeMs, requests: impl Iterator<Item = &'a PackedRequests> + Clone) -> Vec<u8> {
     let (mut bytes, mut count) = (0, 0);
@@ -88,7 +88,8 @@ pub fn pack<'a>(time: TimeMs, requests: impl Iterator<Item = &'a PackedRequests>
 }
 
 impl Entry {
-    /// The number of an encoded entry's kind, as [`Body`](crate::Body) lists them; none where it has none that can be read.
+    /// Returns the kind number of an encoded entry, as listed in [`Body`](crate::Body), or `None` if the number cannot
+    /// be decoded.
     #[must_use]
     pub fn kind_of(payload: &[u8]) -> Option<u64> {
         let mut reader = Reader::new(payload);
@@ -97,17 +98,17 @@ impl Entry {
     }
 }
 
-/// What stands before the requests of an entry.
+/// The header that precedes the requests of an entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Head {
     pub time: TimeMs,
     pub count: usize,
-    /// Behind them stands who asks for them.
+    /// Whether the requests are followed by their callers.
     are_called: bool,
 }
 
 impl Head {
-    /// That of an entry of requests; nothing for every other kind.
+    /// Reads the header of a request entry. Returns `None` for any other kind of entry.
     pub fn read(reader: &mut Reader<'_>) -> Result<Option<Head>, Error> {
         if reader.byte()? != ENTRY_FORMAT {
             return Ok(None);
@@ -124,7 +125,7 @@ impl Head {
         }))
     }
 
-    /// The requests behind it.
+    /// Reads the requests that follow the header.
     pub fn requests<'a>(self, reader: &mut Reader<'a>) -> Result<Vec<RequestView<'a>>, Error> {
         let mut requests = Vec::with_capacity(self.count.min(REQUESTS_EXPECTED));
         for _ in 0..self.count {
@@ -140,7 +141,7 @@ impl Head {
     }
 }
 
-/// Requests of one entry, read one after the other without copying their payloads.
+/// A request that borrows its strings and payload from an encoded entry.
 #[derive(Debug)]
 pub struct RequestView<'a> {
     /// See [`Request::caller`].
@@ -158,12 +159,12 @@ pub struct RequestView<'a> {
 }
 
 impl<'a> RequestView<'a> {
-    /// The requests of an entry in the order in which they are applied; nothing for an entry of another kind.
+    /// Returns the requests of an entry in apply order, or `None` for any other kind of entry.
     ///
     /// # Errors
     /// See [`Error`].
     pub fn all(payload: &'a [u8]) -> Result<Option<Vec<Self>>, Error> {
-        // Entries of the log's own, as a new leader writes one, have none.
+        // Raft's own entries, such as the first entry of a new leader, have an empty payload.
         if payload.is_empty() {
             return Ok(None);
         }
@@ -174,7 +175,7 @@ impl<'a> RequestView<'a> {
         }
     }
 
-    /// Whether an entry is one of requests.
+    /// Returns whether `payload` is an entry that contains requests.
     #[must_use]
     pub fn is_of(payload: &[u8]) -> bool {
         matches!(Head::read(&mut Reader::new(payload)), Ok(Some(_)))
@@ -195,7 +196,7 @@ impl<'a> RequestView<'a> {
         })
     }
 
-    /// The request as a value of its own.
+    /// Copies the view into an owned request.
     #[must_use]
     pub fn to_request(&self) -> Request {
         Request {

@@ -1,21 +1,21 @@
-//! Entries about streams: where they begin, and where and how their named consumers read them.
+//! Entries that trim streams and manage their named consumers.
 
 use std::collections::BTreeMap;
 
 use crate::{Offset, record};
 
-/// Where a named consumer of a stream stands from now on.
+/// Sets the position of a named consumer of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitConsumer {
-    /// The stream.
     pub stream: String,
-    /// The consumer's name; one that is not known is made.
+    /// The consumer's name. The consumer is created if it does not exist.
     pub consumer: String,
-    /// The event that it reads next.
+    /// The offset of the next event to read.
     pub offset: Offset,
-    /// Where it must stand before, unless it stands at `offset` already; none: anywhere.
+    /// The position that the consumer must currently have, unless it is already at `offset`. `None` accepts any
+    /// position.
     pub expected: Option<Offset>,
-    /// Whether it may go back.
+    /// Whether the consumer may move backwards.
     pub reset: bool,
 }
 record!(CommitConsumer {
@@ -26,24 +26,22 @@ record!(CommitConsumer {
     reset
 });
 
-/// Forgets a named consumer of a stream.
+/// Removes a named consumer of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveConsumer {
-    /// The stream.
     pub stream: String,
     /// The consumer's name.
     pub consumer: String,
 }
 record!(RemoveConsumer { stream, consumer });
 
-/// In which version a named consumer of a stream gets events from now on.
+/// Sets the version in which a named consumer receives events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PinConsumer {
-    /// The stream.
     pub stream: String,
     /// The consumer's name.
     pub consumer: String,
-    /// The version, from 1, that it gets events in which were emitted in a later one; none: as they were emitted.
+    /// The version, starting at 1, to which newer events are downcast. `None` delivers events as they were emitted.
     pub version: Option<u16>,
 }
 record!(PinConsumer {
@@ -52,10 +50,10 @@ record!(PinConsumer {
     version
 });
 
-/// Where streams begin from now on: events before are gone for good. All of it is done, or none.
+/// Permanently deletes the oldest events of streams. The entry is atomic: it trims either all of the streams or none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrimStreams {
-    /// The first event that is kept, by stream. A stream that begins there or later already stays as it is.
+    /// The first offset to retain in each stream. A stream that already starts at or after that offset is unchanged.
     pub starts: BTreeMap<String, Offset>,
 }
 record!(TrimStreams { starts });

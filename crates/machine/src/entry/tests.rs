@@ -1,4 +1,4 @@
-//! Every kind of entry, as it lies in the log.
+//! Encoding tests for every kind of entry.
 
 use proptest::prelude::*;
 
@@ -440,7 +440,8 @@ fn every_kind_comes_back_and_its_bytes_stay_as_they_are() {
         assert_eq!(Entry::from_bytes(&bytes), Ok(entry));
         all += &format!("{}\n", Digest::of(&bytes).short());
     }
-    // Format 1 is read for ever: a change here is a new format, not a new expectation.
+    // Format 1 must remain readable. If this assertion fails, introduce a new format instead of updating the expected
+    // file.
     expect_test::expect_file!["../entry.format-1.txt"].assert_eq(&all);
 }
 

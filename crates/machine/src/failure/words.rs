@@ -1,7 +1,7 @@
-//! The sentences for failures.
+//! The messages of failures.
 //!
-//! Nodes of level 1 compare them with each other, and nodes of the first release are among them: so none is ever changed as long as
-//! level 1 can be in force (`words.level-1.txt`).
+//! At level 1, nodes compare these messages, and some of those nodes may run the first release. The messages must
+//! therefore not change while level 1 is supported (`words.level-1.txt`).
 
 use std::fmt::{Display, Formatter, Result};
 
@@ -300,7 +300,7 @@ mod tests {
         Cause::Unconverted { row }
     }
 
-    /// All that the first release tells of, in the order of the file.
+    /// Returns the causes that the first release can report, in the order of the expected file.
     fn of_level_1() -> Vec<Cause> {
         let (application, version) = (String::from("ledger"), Version(2));
         let outside = |what| Misdeed::Outside {
@@ -358,7 +358,8 @@ mod tests {
         causes
     }
 
-    /// What the first release says. None of these lines changes; what is told only from a later level on is left out.
+    /// The expected file contains the first release's messages, and must never change. It omits failures that only
+    /// later levels report.
     #[test]
     fn the_words_of_level_1_are_those_of_the_first_release() {
         let lines = of_level_1().into_iter();

@@ -1,7 +1,8 @@
-//! Which part of an index a scan wants, and where in it a row stands.
+//! The bounds of index scans, and the positions of rows within an index.
 //!
-//! A scan of an index is one of a table `TABLE/INDEX`. Its bounds are JSON objects, as `{"equals":["Ada"],"prefix":"Lo"}`, or places of
-//! rows that an earlier scan gave; the keys that it gives are such places.
+//! An index is scanned like a table named `TABLE/INDEX`. A bound is either a JSON object, such as
+//! `{"equals":["Ada"],"prefix":"Lo"}`, or a row position from an earlier scan. The keys that a scan returns are such
+//! positions.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,22 +12,22 @@ use bytes::Bytes;
 use super::values;
 use crate::json::{self, Items};
 
-/// The half of an index's rows that stands in the order of the values: their keys are this, the values, and the key of the row that has
-/// them; their documents say how long the values are.
+/// The key prefix of the index entries that are ordered by value. The key consists of this prefix, the values and the
+/// row's key. The document holds the length of the values.
 pub(super) const BY_VALUES: u8 = 1;
 
-/// The members of an object that says what is wanted, in the order in which they are looked at.
+/// The members of a bounds object, in the order in which they are destructured.
 const MEMBERS: [&str; 4] = ["equals", "prefix", "start", "end"];
 
-/// A place as a scan gives it, which is the length of the values, they themselves, and the row's key; and that key. From the key and the
-/// document of a row of the index.
+/// Returns the scan position and the row key for an index entry, given the entry's key and document. A position
+/// consists of the length of the values, the values and the row key.
 pub(crate) fn place_of(by_values: &[u8], length: &[u8]) -> (Bytes, Bytes) {
     let place = Bytes::from([length, by_values.get(1..).unwrap_or_default()].concat());
     let key = place.slice_ref(row_key(&place));
     (place, key)
 }
 
-/// The key of the row that stands at a place.
+/// Returns the key of the row at a scan position.
 #[must_use]
 pub fn row_key(place: &[u8]) -> &[u8] {
     parts(place).map_or(&[], |(_, key)| key)
@@ -37,7 +38,7 @@ fn parts(place: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }
 
-/// Whether a place lies in what `bounds` want; none: these say nothing that can be understood.
+/// Returns whether the scan position `at` is within `bounds`, or `None` if either is malformed.
 #[must_use]
 pub fn covers(bounds: &[u8], at: &[u8]) -> Option<bool> {
     let wanted = wanted(bounds, usize::MAX)?;
@@ -49,8 +50,8 @@ fn by_values(values: &[u8], key: &[u8]) -> Vec<u8> {
     [&[BY_VALUES], values, key].concat()
 }
 
-/// The keys of an index with so many fields from `start` to `end`: of what is wanted there, the beginning and the end. None where one of
-/// them says nothing that can be understood.
+/// Returns the key range from the start of the bound `start` to the end of the bound `end`, for an index with `fields`
+/// fields. Returns `None` if a bound is malformed.
 pub(crate) fn range(start: &[u8], end: Option<&[u8]>, fields: usize) -> Option<Range<Vec<u8>>> {
     let side = |bound: &[u8]| match bound {
         [] => Some(vec![BY_VALUES]..vec![BY_VALUES + 1]),
@@ -103,7 +104,8 @@ fn wanted(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
     Some(range)
 }
 
-/// How many of the first fields are given, and the beginning of the keys that have these values: one value, or an array of them.
+/// Returns the number of leading fields that `equals` fixes, and the key prefix for their values. `equals` is one value
+/// or an array of values.
 fn leading(equals: Option<&[u8]>) -> Option<(usize, Vec<u8>)> {
     let mut key = vec![BY_VALUES];
     let Some(equals) = equals else {
@@ -126,10 +128,10 @@ fn beginning(value: &[u8]) -> Option<Cow<'_, [u8]>> {
     json::text(&value[..json::length(value)])
 }
 
-/// All keys that begin so.
+/// Returns the range of all keys that have the prefix `start`.
 pub(crate) fn all_behind(start: Vec<u8>) -> Range<Vec<u8>> {
     let mut end = start.clone();
-    // The first byte is never the last that there is.
+    // The first byte is never 0xff, so this loop leaves at least one byte.
     while end.last() == Some(&u8::MAX) {
         end.pop();
     }
@@ -143,7 +145,7 @@ pub(crate) fn all_behind(start: Vec<u8>) -> Range<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// Places of rows whose two fields have these values, in their order.
+    /// The values of the two indexed fields of each test row, in index order.
     const ROWS: [(&str, &str); 8] = [
         ("null", "1"),
         ("3", "\"x\""),

@@ -1,4 +1,4 @@
-//! Indexes filled with the rows that are there, a batch an entry, and those that nobody needs emptied.
+//! Index backfill, at one batch per entry, and deletion of indexes that are no longer needed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,16 +13,15 @@ use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
 use crate::{Awaited, Catalog, ChangeId, Decision, Feature, Index, Misuse, TableId, TimeMs, limits, record};
 
-/// Puts the next rows of a table into an index.
+/// Backfills the next batch of a table's rows into an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FillIndex {
-    /// The application.
     pub application: String,
-    /// What holds the index.
+    /// The table that stores the index.
     pub index: TableId,
-    /// How far it must be, so that a batch of an earlier leader does nothing.
+    /// The expected backfill cursor. It ensures that a stale batch from an earlier leader has no effect.
     pub after: Bytes,
-    /// Rows to look at, at most.
+    /// The maximum number of rows to scan.
     pub rows: u64,
 }
 record!(FillIndex {
@@ -32,17 +31,16 @@ record!(FillIndex {
     rows
 });
 
-/// Deletes some of what is left of an index, or of a table whose rows have moved, that no version needs.
+/// Deletes a batch of rows from an index, or from the source table of a move, that no version needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropIndex {
-    /// The application.
     pub application: String,
-    /// What held it.
+    /// The table to delete rows from.
     pub index: TableId,
 }
 record!(DropIndex { application, index });
 
-/// The next batch of an application's indexes, if one is due; `rows` of it at most.
+/// Returns the next backfill batch for an application's indexes, of at most `rows` rows, if one is due.
 #[must_use]
 pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> {
     let indexes = catalog.indexes.get(name).filter(|indexes| !indexes.paused)?;
@@ -71,7 +69,7 @@ pub(crate) fn rescan_incomplete(catalog: &mut Catalog, time: TimeMs) {
         .for_each(|index| index.rescan(time));
 }
 
-/// An index that nobody needs, and that is not empty yet.
+/// Returns the entry that deletes from the next dropped index that is not yet empty.
 #[must_use]
 pub fn next_drop(catalog: &Catalog) -> Option<DropIndex> {
     catalog.indexes.iter().find_map(|(name, indexes)| {
@@ -81,7 +79,7 @@ pub fn next_drop(catalog: &Catalog) -> Option<DropIndex> {
     })
 }
 
-/// What the indexes that a change brings have against its switch.
+/// Returns the blockers of a change's switch that are caused by its new indexes.
 pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<Awaited> {
     let Some(upgrade) = catalog.upgrade(change) else {
         return Vec::new();
@@ -105,33 +103,33 @@ fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<Awaited> {
     (index.done.is_none() || ahead.has_unfit()).then_some(Awaited::Index { ahead })
 }
 
-/// An index that a change brings and that is not as it should be.
+/// The status of a change's new index that is incomplete or has violations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexAhead {
-    /// Its name.
+    /// The index's name.
     pub index: String,
-    /// Whose rows it lists.
+    /// The indexed table.
     pub table: String,
-    /// Rows that were looked at.
+    /// The number of rows that the backfill has scanned.
     pub looked: u64,
-    /// Whether that waits for an operator.
+    /// Whether an operator has paused the backfill.
     pub paused: bool,
-    /// Rows whose values another one has too, where none may.
+    /// The number of rows that violate uniqueness.
     pub duplicates: u64,
-    /// Rows that cannot be brought into its shape.
+    /// The number of rows that cannot be converted to the index's shape.
     pub failed: u64,
-    /// One of them.
+    /// An example of a duplicate or failed row.
     pub first: Option<Unfit>,
 }
 
 impl IndexAhead {
-    /// Whether there are rows that it cannot have.
+    /// Returns whether any rows are duplicates or cannot be converted.
     pub(crate) fn has_unfit(&self) -> bool {
         self.duplicates + self.failed > 0
     }
 }
 
-/// What is wrong, and what to do about it.
+/// Describes the problem and how to fix it.
 impl fmt::Display for IndexAhead {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let IndexAhead {
@@ -172,7 +170,7 @@ impl fmt::Display for IndexAhead {
 }
 
 impl Machine {
-    /// Puts the next rows of a table into an index, or says why not.
+    /// Backfills the next batch of rows into an index. Refuses a batch that is not the one due.
     pub(crate) fn fill_index(
         &mut self,
         index: Index,
@@ -184,7 +182,7 @@ impl Machine {
         let due = next_fill(&catalog, name, fill.rows).filter(|due| due == fill);
         let stored = due.and_then(|due| catalog.indexes.get(name)?.stored.get(&due.index));
         let nothing = BTreeMap::new();
-        // An application that is installed over rows of before has no version in force.
+        // An application that is being installed over existing rows has no active version.
         let to_come = || {
             let (_, _, upgrade) = catalog.running_change(name)?;
             Tables::to_come(&catalog, upgrade, &nothing)
@@ -203,7 +201,7 @@ impl Machine {
                 // In a rescan, a row that cannot be converted keeps its entry.
                 Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
                 Err(Misuse::Stop(stop)) => return Err(stop),
-                // It is noted with the index otherwise.
+                // Below that level, conversion failures are recorded with the index, so this error is unexpected.
                 Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.to_string())),
             }
         }
@@ -216,7 +214,7 @@ impl Machine {
                 stored.reached = last.clone();
             }
             stored.done = (!found.more).then_some(time);
-            // What nodes did alike is part of what they compare, and the reasons for people are not.
+            // Nodes compare the progress of the backfill, but not the human-readable samples.
             let mut said = stored.clone();
             said.samples.clear();
             self.position.digest.chain(&said.to_bytes());
@@ -224,7 +222,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// What was listed becomes part of the state.
+    /// Writes the pending index entries to the state, and records the resulting index statistics.
     pub(crate) fn take_listed(
         &mut self,
         name: &str,
@@ -241,7 +239,7 @@ impl Machine {
         Ok(())
     }
 
-    /// What commands, or the filling, have changed of what is in the way of indexes and moves.
+    /// Updates the catalog with the violations of indexes and moves that commands or a backfill have added or resolved.
     pub(crate) fn take_news(&mut self, name: &str, indexing: Indexing) {
         if !indexing.expiring.is_subset(&self.catalog.expiring) {
             self.catalog_mut().expiring.extend(indexing.expiring);
@@ -268,7 +266,7 @@ impl Machine {
         self.catalog_mut().indexes.get_mut(name)?.stored.get_mut(&id)
     }
 
-    /// Fills the indexes of a version that answers without a change that would have: see [`Machine::force_version`].
+    /// Backfills the indexes of a version that was activated without a change. See [`Machine::force_version`].
     ///
     /// # Errors
     /// See [`Stop`].
@@ -282,7 +280,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Deletes some of what is left of an index that nobody needs.
+    /// Deletes a batch of rows from a dropped index.
     pub(crate) fn drop_index(
         &mut self,
         index: Index,
@@ -310,7 +308,7 @@ impl Machine {
 }
 
 impl Catalog {
-    /// Tables that hold indexes of an application, or did.
+    /// Returns the tables that store an application's current and dropped indexes.
     pub(crate) fn tables_of_indexes(&self, name: &str) -> impl Iterator<Item = TableId> {
         let indexes = self.indexes.get(name).into_iter();
         indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped).copied())

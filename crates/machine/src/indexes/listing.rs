@@ -1,4 +1,4 @@
-//! What an index holds of a row, and what a command has changed of that.
+//! The data that an index stores for each row, and a command's effect on the index's violations.
 
 use std::collections::BTreeMap;
 
@@ -9,28 +9,28 @@ use super::{StoredIndex, TableIndex, Unfit, fingerprint, values};
 use crate::json;
 use crate::{Digest, TimeMs, limits};
 
-/// The half of an index's rows that says what it holds of each row: their keys are this and the row's.
+/// The key prefix of the index entries that map a row's key to its [`Listing`]. The row's key follows.
 const BY_KEY: u8 = 0;
 /// Prefix of the rows that enforce uniqueness by fingerprint. The fingerprint and the row's key follow. Scans never see them.
 const BY_FINGERPRINT: u8 = 2;
 
-/// Of a row that cannot be brought into the index's shape.
+/// Tag of a row that cannot be converted to the index's shape.
 const UNFIT: u8 = 0;
-/// Of one that another may have the same values as.
+/// Tag of a row that is exempt from uniqueness, because its encoded values do not identify the original values.
 const LISTED: u8 = 1;
-/// Of one that no other may, if the index is unique.
+/// Tag of a row whose encoded values are exact. In a unique index, no other row may have the same values.
 const TOLD: u8 = 2;
 /// A row of a unique index whose values do not fit in a key. Their fingerprint follows the values.
 const FINGERPRINTED: u8 = 3;
 /// Initial capacity of a listing, which avoids a reallocation for a number or a short string.
 const TYPICAL_BYTES: usize = 24;
 
-/// What an index holds of a row: a byte that says how, and its values.
+/// The indexed form of a row: a tag byte, followed by the encoded values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listing(pub(crate) Bytes);
 
 impl Listing {
-    /// Of a document in the index's shape.
+    /// Builds the listing of a document that is in the index's shape.
     pub(crate) fn of(index: &TableIndex, document: &[u8]) -> Listing {
         let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
         bytes.push(TOLD);
@@ -59,12 +59,12 @@ impl Listing {
         )
     }
 
-    /// Of a row that has no document in that shape.
+    /// Returns the listing of a row that cannot be converted to the index's shape.
     pub(crate) fn unfit() -> Listing {
         Listing(Bytes::from_static(&[UNFIT]))
     }
 
-    /// Where it lies.
+    /// Returns the key under which the listing of `row` is stored.
     pub(crate) fn key(row: &[u8]) -> Vec<u8> {
         index_key(BY_KEY, &[], row)
     }
@@ -73,7 +73,7 @@ impl Listing {
         self.0.first() == Some(&UNFIT)
     }
 
-    /// Whether no other row may have the same values, if the index is unique.
+    /// Returns whether the encoded values are exact, so that a unique index can compare them directly.
     pub(crate) fn is_told(&self) -> bool {
         self.0.first() == Some(&TOLD)
     }
@@ -100,7 +100,7 @@ impl Listing {
         Some(index_key(BY_FINGERPRINT, self.fingerprint()?, row))
     }
 
-    /// Where the row stands in the order of the values.
+    /// Returns the key of the index entry that orders `row` by its values.
     pub(crate) fn place(&self, row: &[u8]) -> Vec<u8> {
         index_key(BY_VALUES, self.values(), row)
     }
@@ -137,27 +137,27 @@ pub(crate) struct Growth {
     pub(crate) sample: Option<Unfit>,
 }
 
-/// What commands, or the filling, have changed of what is in the way of an index.
+/// The changes that commands or a backfill have made to the violations of an index.
 #[derive(Debug, Default)]
 pub(crate) struct News {
     pub(crate) duplicates: i64,
     pub(crate) failed: i64,
     /// `duplicates` for each value, by [`Listing::unique_prefix`].
     pub(crate) growth: BTreeMap<Vec<u8>, Growth>,
-    /// Rows of which nothing counts any more that was told before.
+    /// The keys of the rows whose earlier samples are obsolete.
     changed: Vec<Bytes>,
-    /// What is told of rows since.
+    /// The new samples.
     pub(crate) samples: Vec<Unfit>,
 }
 
 impl News {
-    /// What is told of a row does not count any more.
+    /// Discards all samples that refer to the row `key`.
     pub(crate) fn forget(&mut self, key: &[u8]) {
         self.samples.retain(|sample| !sample.names(key));
         self.changed.push(Bytes::copy_from_slice(key));
     }
 
-    /// Brings what is known in line with it.
+    /// Applies this delta to the given counters and samples.
     pub(crate) fn settle(self, duplicates: &mut u64, failed: &mut u64, samples: &mut Vec<Unfit>) {
         *duplicates = duplicates.saturating_add_signed(self.duplicates);
         *failed = failed.saturating_add_signed(self.failed);
@@ -166,7 +166,7 @@ impl News {
         samples.truncate(limits::CONVERSION_SAMPLES_MAX);
     }
 
-    /// Tells of a row, if there is room for one more.
+    /// Adds a sample, unless the sample limit has been reached.
     pub(crate) fn tell(&mut self, sample: Unfit) {
         if self.samples.len() < limits::CONVERSION_SAMPLES_MAX {
             self.samples.push(sample);
@@ -175,7 +175,7 @@ impl News {
 }
 
 impl StoredIndex {
-    /// Whether anything is in its way.
+    /// Returns whether any rows are duplicates or cannot be converted.
     pub(crate) fn has_unfit(&self) -> bool {
         self.duplicates + self.failed > 0
     }

@@ -1,9 +1,10 @@
-//! Indexes of tables: rows in the order of fields of their documents.
+//! Secondary indexes, which order a table's rows by fields of their documents.
 //!
-//! A version declares them. Each lies in a table of its own that only the host writes: once by the values, for scans, and once by the key
-//! of each row, so that what stands there of a row is removed without looking at its old document. They are kept in line within the
-//! command that writes a row ([`crate::apply`]). What a version to come declares is filled with the rows that are there before it takes
-//! over (`filling.rs`), while the version in force answers.
+//! A version declares its indexes. Each index is stored in its own table, which only the host writes. The table has two
+//! entries for each row: one keyed by the indexed values, for scans, and one keyed by the row's key, so that the first
+//! can be removed without reading the old document. The command that writes a row also updates its indexes
+//! ([`crate::apply`]). The indexes of an upcoming version are backfilled before its switch (`backfill.rs`), while the
+//! active version keeps serving.
 
 mod bounds;
 mod filling;
@@ -27,16 +28,15 @@ pub use filling::{DropIndex, FillIndex, IndexAhead, next_drop, next_fill};
 pub(crate) use filling::{blockers, rescan_incomplete};
 pub(crate) use listing::{Listing, News};
 
-/// An index as a version declares it.
+/// An index declaration of a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableIndex {
-    /// Its name.
     pub name: String,
-    /// The table whose rows it lists.
+    /// The indexed table.
     pub table: String,
-    /// JSON pointers (RFC 6901) to the fields by which it does.
+    /// JSON pointers (RFC 6901) to the indexed fields.
     pub fields: Vec<String>,
-    /// Whether no two rows may have the same values.
+    /// Whether two rows are forbidden to have the same values.
     pub unique: bool,
 }
 record!(TableIndex {
@@ -46,30 +46,31 @@ record!(TableIndex {
     unique
 });
 
-/// An index as it lies in the state.
+/// The replicated state of an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredIndex {
-    /// The table whose rows it lists.
+    /// The indexed table.
     pub rows_of: TableId,
-    /// What it is. The name is the one by which it was declared first.
+    /// The declaration. It has the name under which the index was first declared.
     pub spec: TableIndex,
-    /// The shape of the documents that its fields are in.
+    /// The shape of the documents that the field pointers refer to.
     pub shape: Shape,
-    /// The change whose version alone declares it; none: a version that answers, or may again, does.
+    /// The change whose upcoming version is the only one to declare the index. `None` if the active version, or the
+    /// version that a revert would restore, declares it.
     pub ahead: Option<ChangeId>,
-    /// All rows up to this key are in it, beside those written since it began.
+    /// The backfill cursor. The index contains all rows up to this key, and all rows written since the backfill began.
     pub reached: Bytes,
-    /// So many were looked at.
+    /// The number of rows that the backfill has scanned.
     pub looked: u64,
-    /// Log time at which it was begun.
+    /// The log time at which the backfill began.
     pub since: TimeMs,
-    /// Log time at which it had all rows. Unset again during a rescan.
+    /// The log time at which the backfill completed. It is reset to `None` during a rescan.
     pub done: Option<TimeMs>,
-    /// Of a unique one: rows whose values another one has too.
+    /// For a unique index, the number of rows that have the same values as another row.
     pub duplicates: u64,
-    /// Rows that cannot be brought into its shape, and are not in it.
+    /// The number of rows that cannot be converted to the index's shape, and are therefore not indexed.
     pub failed: u64,
-    /// Some of both.
+    /// Examples of duplicate and failed rows.
     pub samples: Vec<Unfit>,
 }
 record!(StoredIndex {
@@ -86,19 +87,18 @@ record!(StoredIndex {
     samples
 });
 
-/// A row that is in the way of an index.
+/// A row that prevents an index from being completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unfit {
-    /// Its key.
     pub key: Bytes,
-    /// The row that has the same values, if that is what is wrong.
+    /// The key of the row with the same values, if this row is a duplicate.
     pub like: Option<Bytes>,
-    /// Otherwise what is, for people.
+    /// A human-readable description of the problem, if this row is not a duplicate.
     pub why: String,
 }
 record!(Unfit { key, like, why });
 
-/// So many rows, in words; none: nothing to say.
+/// Formats a row count followed by the singular or plural predicate. Returns `None` if the count is zero.
 pub(crate) fn rows_that(count: u64, one: &str, more: &str) -> Option<String> {
     match count {
         0 => None,
@@ -108,7 +108,7 @@ pub(crate) fn rows_that(count: u64, one: &str, more: &str) -> Option<String> {
 }
 
 impl Unfit {
-    /// Whether it tells of that row.
+    /// Returns whether this sample refers to the row `key`.
     pub(crate) fn names(&self, key: &[u8]) -> bool {
         self.key == key || self.like.as_ref().is_some_and(|like| like == key)
     }
@@ -127,13 +127,13 @@ impl fmt::Display for Unfit {
 /// The indexes of an application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Indexes {
-    /// Each by the table that holds it.
+    /// The indexes, by the id of the table that stores each one.
     pub stored: BTreeMap<TableId, StoredIndex>,
-    /// What held some that no version needs any more, and is not empty yet.
+    /// The tables of indexes that no version needs any more, and that are not yet empty.
     pub dropped: BTreeSet<TableId>,
-    /// Whether the filling waits for an operator.
+    /// Whether an operator has paused the backfill.
     pub paused: bool,
-    /// Rows a second that the leader looks at, at most.
+    /// The maximum backfill rate, in rows per second.
     pub rate: u64,
 }
 record!(Indexes {
@@ -155,7 +155,7 @@ impl Default for Indexes {
 }
 
 impl Indexes {
-    /// The one that a version means, over those rows.
+    /// Returns the stored index that matches a declaration for the given table and shape.
     pub(crate) fn find(&self, spec: &TableIndex, (rows_of, shape): (TableId, Shape)) -> Option<TableId> {
         let is_it = |index: &StoredIndex| {
             index.rows_of == rows_of
@@ -167,22 +167,22 @@ impl Indexes {
         found.map(|(id, _)| *id)
     }
 
-    /// Whether a table has any.
+    /// Returns whether `table` has any index.
     pub(crate) fn lists(&self, table: TableId) -> bool {
         self.stored.values().any(|index| index.rows_of == table)
     }
 }
 
-/// The name of an index where that of a table is asked for: no table has such a one.
+/// Returns the name that refers to an index wherever a table name is expected. It cannot collide with a table name.
 #[must_use]
 pub fn name_of(table: &str, index: &str) -> String {
     format!("{table}/{index}")
 }
 
-/// Checks the indexes that a version declares.
+/// Validates the indexes that a version declares.
 ///
 /// # Errors
-/// The first thing that is wrong, with what to do.
+/// Returns the first problem found, with advice on how to fix it.
 pub(crate) fn check(indexes: &[TableIndex], manifest: &Manifest) -> Result<(), Error> {
     let mut of_table = BTreeMap::<&str, BTreeSet<&str>>::new();
     for index in indexes {
@@ -229,13 +229,14 @@ struct Needed<'c> {
     ahead: Option<ChangeId>,
 }
 
-/// That no table is known to have no rows yet, for [`settle`].
+/// The `empty` argument of [`settle`] that marks no table as empty.
 pub(crate) const NONE_EMPTY: TableId = TableId(u32::MAX);
 
-/// Keeps the tables and indexes that the versions need that answer, or may again, or are about to, and no others. Tables from `empty` on
-/// have no rows yet.
+/// Reconciles an application's tables and indexes with the needs of its active version, the version that a revert would
+/// restore, and its upcoming version. Anything else is dropped. Tables with an id of at least `empty` are known to have
+/// no rows.
 pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: TableId) {
-    // What is carried into new tables brings their indexes in line by itself.
+    // Rows that are moved into new tables are indexed as they are written, so those tables need no backfill.
     let empty = empty.min(catalog.table_next);
     moves::settle(catalog, name, time);
     let known = catalog.indexes.get(name);
@@ -283,7 +284,8 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
     }
 }
 
-/// What answers comes first: an index that it needs is not one that a change brings.
+/// Returns the indexes that the application's versions need. The active version comes first, so that an index it needs
+/// is not attributed to a pending change.
 fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
     let Some(application) = catalog.applications.get(name) else {
         return Vec::new();
@@ -313,14 +315,14 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
 }
 
 impl Catalog {
-    /// The version whose queries rows move by, there or back.
+    /// Returns the version whose queries move rows between tables, in either direction.
     pub(crate) fn moved_by(&self, name: &str) -> Option<&ApplicationVersion> {
         let to = self.moving(name)?.to;
         self.applications.get(name)?.versions.get(&to)
     }
 
-    /// The version to come whose `migrate` indexes are filled with, ahead of its switch: every command that writes may call it. None where
-    /// documents lie in them as the version in force has them.
+    /// Returns the upcoming version whose `migrate` converts documents for an index backfill. Any command that writes
+    /// may call it before the switch. Returns `None` if the indexes use the active version's shapes.
     pub(crate) fn filled_for(&self, name: &str) -> Option<&ApplicationVersion> {
         let indexes = self.indexes.get(name)?;
         let in_force = self.in_force(name);

@@ -1,13 +1,14 @@
-//! Values of JSON documents as bytes that have their order: nothing, false, true, numbers, texts, and then all else.
+//! An order-preserving encoding of JSON values. The order is: missing or null, false, true, numbers, strings, and then
+//! all other values.
 //!
-//! No value's bytes begin with another's, so that several stand one behind the other.
+//! No encoding is a prefix of another, so encoded values can be concatenated.
 
 use std::ops::Range;
 
 use crate::json;
 use crate::limits;
 
-/// There is none, or it is null.
+/// A missing value or `null`.
 const NOTHING: u8 = 1;
 const FALSE: u8 = 2;
 const TRUE: u8 = 3;
@@ -15,7 +16,7 @@ const NEGATIVE: u8 = 4;
 const ZERO: u8 = 5;
 const POSITIVE: u8 = 6;
 const TEXT: u8 = 7;
-/// Arrays, objects, what is too long, and what is no JSON: all in one place.
+/// Arrays, objects, oversized values and invalid JSON. They all have the same encoding.
 const OTHER: u8 = 8;
 
 /// Appends a value, which is the first in `text`. Returns whether the appended bytes identify the value, which is false
@@ -46,7 +47,8 @@ pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
     told.is_some()
 }
 
-/// The values that are of one kind with the first of `text`: those that a comparison with it can mean.
+/// Returns the range of tags that have the same JSON type as `value`. A range comparison with `value` matches only
+/// those tags.
 pub(super) fn alike(value: &[u8]) -> Range<u8> {
     let mut bytes = Vec::new();
     put(Some(value), &mut bytes);
@@ -61,12 +63,12 @@ pub(super) fn alike(value: &[u8]) -> Range<u8> {
 fn put_text(quoted: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let text = json::text(quoted).filter(|text| text.len() <= limits::INDEXED_TEXT_BYTES_MAX)?;
     put_beginning(&text, out);
-    // Less than the rest of any text that goes on.
+    // The terminator sorts before the remainder of any longer string.
     out.extend_from_slice(&[0, 1]);
     Some(())
 }
 
-/// Appends what all texts have in common that begin so.
+/// Appends the encoding that is shared by all strings with the prefix `text`.
 pub(super) fn put_beginning(text: &[u8], out: &mut Vec<u8>) {
     out.push(TEXT);
     for byte in text {
@@ -129,7 +131,7 @@ fn put_number(number: &[u8], out: &mut Vec<u8>) -> Option<()> {
         out.push(ZERO);
         return Some(());
     }
-    // Counted from the least that there may be.
+    // Bias the position of the point, so that it is unsigned.
     let point = u16::try_from(number.point + POINT_MAX).ok()?;
     if number.digits().count() > limits::INDEXED_DIGITS_MAX {
         return None;
@@ -138,7 +140,7 @@ fn put_number(number: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.push(sign);
     let begun = out.len();
     out.extend_from_slice(&point.to_be_bytes());
-    // Two in a byte, and none of these is the zero at the end.
+    // Each byte holds two digits plus 1, so that no byte equals the zero terminator.
     let mut digits = number.digits();
     while let Some(high) = digits.next() {
         out.push(high * 10 + digits.next().unwrap_or(0) + 1);
@@ -150,14 +152,14 @@ fn put_number(number: &[u8], out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// How far the point of a number may lie from its digits.
+/// The maximum magnitude of a number's decimal exponent.
 const POINT_MAX: i64 = 1 << 15;
 
 fn exponent(text: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(text).ok()?;
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let is_written = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    // Past this no number has a place of its own anyway.
+    // Saturating is safe, because numbers with such exponents are all encoded as `OTHER`.
     let exponent = digits
         .parse::<i64>()
         .unwrap_or(i64::from(u32::MAX))

@@ -1,4 +1,4 @@
-//! What goes with time. The leader proposes each step, and a step is short, so that commands run between two.
+//! Compaction and expiry. The leader proposes each step. Steps are short, so that commands can run between them.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -7,17 +7,17 @@ use super::{Applying, State};
 use crate::codec::Codec;
 use crate::{Catalog, Decision, Index, Machine, Offset, StateError, StateRead, Stop, TimeMs, World, variants};
 
-/// One step.
+/// One step of compaction or expiry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cleaning {
-    /// Compacts a partition, and deletes its oldest records as far as they are to go.
+    /// Compacts a partition, and deletes the oldest records that exceed its retention limits.
     Compact {
-        /// Its stream.
+        /// The partition's stream.
         stream: String,
-        /// Up to where, at most.
+        /// The exclusive upper bound of the offsets to compact.
         before: Offset,
     },
-    /// Forgets producers, groups, tombstones and deleted partitions whose time has come.
+    /// Removes the producers, groups, tombstones and deleted partitions that have expired.
     Expire,
 }
 variants!(Cleaning {
@@ -25,7 +25,7 @@ variants!(Cleaning {
     2 Expire {},
 });
 
-/// What is looked at again at some time.
+/// An item that is scheduled for an expiry check.
 pub(super) enum Expiry {
     Producer {
         id: u64,
@@ -37,7 +37,7 @@ pub(super) enum Expiry {
         stream: String,
         offset: Offset,
     },
-    /// Of a topic that was deleted.
+    /// A partition of a deleted topic.
     Stream {
         stream: String,
     },
@@ -50,9 +50,9 @@ variants!(Expiry {
 });
 
 impl Expiry {
-    /// When something that is still needed is looked at next.
+    /// The delay until the next check of an item that is still in use.
     pub const AGAIN_MS: u64 = 10 * 60 * 1000;
-    /// What one entry looks at: each may take a scan of its own.
+    /// The limit on the items that one entry checks. It is low because each item may need its own scan.
     const STEP: Page = Page {
         rows: 100,
         ..Page::STEP
@@ -60,7 +60,7 @@ impl Expiry {
 }
 
 impl State {
-    /// The next step that is due. Partitions take turns: those behind the stream `last` come first.
+    /// Returns the next step that is due. Partitions are served round-robin, starting after the stream `last`.
     #[must_use]
     pub fn cleaning(&self, catalog: &Catalog, now: TimeMs, last: &str) -> Option<Cleaning> {
         if self.expiry_next.is_some_and(|due| due <= now) {
@@ -102,12 +102,12 @@ impl Machine {
 }
 
 impl Applying<'_, '_> {
-    /// What is left of a span of log time.
+    /// Returns how much log time remains of a period of `span_ms` that began at `since`.
     pub(super) fn left_ms(&self, since: TimeMs, span_ms: u64) -> u64 {
         since.0.saturating_add(span_ms).saturating_sub(self.machine.time().0)
     }
 
-    /// Has something looked at again, and gives when.
+    /// Schedules an expiry check after `ms` milliseconds, and returns its due time.
     pub(super) fn expire_in(&mut self, ms: u64, what: &Expiry) -> Result<TimeMs, StateError> {
         let due = TimeMs(self.machine.time().0.saturating_add(ms));
         self.put(&Kind::Expiry.key(&[&due.0.to_be_bytes(), &what.to_bytes()]), what)?;

@@ -1,4 +1,4 @@
-//! Why something was not done, by the numbers of Kafka's protocol.
+//! The error codes of the Kafka protocol.
 
 use crate::codec::{Codec, Error, Reader};
 
@@ -58,7 +58,7 @@ impl Code {
     pub const GROUP_SUBSCRIBED_TO_TOPIC: Code = Code(86);
     pub const INVALID_RECORD: Code = Code(87);
 
-    /// With words for people, which some responses have a place for.
+    /// Attaches a human-readable message, which some response types can carry.
     pub fn because(self, reason: impl Into<String>) -> Refusal {
         Refusal {
             code: self,
@@ -66,18 +66,17 @@ impl Code {
         }
     }
 
-    /// That of a result.
+    /// Returns the error code of a result, or [`Code::NONE`] on success.
     pub fn of<T>(result: &Result<T, Refusal>) -> Code {
         result.as_ref().err().map_or(Code::NONE, |refusal| refusal.code)
     }
 }
 
-/// Something was not done.
+/// The error of a rejected Kafka operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// For programs.
     pub code: Code,
-    /// For people; nodes do not compare it.
+    /// A human-readable message. Nodes do not compare it.
     pub reason: Option<String>,
 }
 
@@ -87,7 +86,7 @@ impl From<Code> for Refusal {
     }
 }
 
-/// What came of an [`Operation`](super::Operation), which says what the number means.
+/// The result of an [`Operation`](super::Operation). Each operation defines the meaning of the number.
 pub type Answer = Result<u64, Refusal>;
 
 impl Codec for Answer {

@@ -1,4 +1,5 @@
-//! Records that are commands. Each leaves one reply in `APP.commands.out`, at the offset that its producer is told.
+//! Records that are run as commands. Each appends one reply to `APP.commands.out`, at the offset that is returned to
+//! the producer.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ impl Record {
         self.headers.iter().rfind(|(known, _)| known == name)?.1.as_deref()
     }
 
-    /// The command that it names, in a topic of commands.
+    /// Returns the command name of a record in a command topic. The name is in the `command` header, or else in the
+    /// key.
     #[must_use]
     pub fn command(&self) -> Option<&str> {
         let name = std::str::from_utf8(self.header("command").or(self.key.as_deref())?).ok();
@@ -80,7 +82,8 @@ impl Applying<'_, '_> {
         Ok(base)
     }
 
-    /// A batch has one error code, so what can be known beforehand refuses all of it.
+    /// Converts the records to requests and validates them. A batch has only one error code, so one invalid record
+    /// rejects the whole batch.
     fn commands_in<'r>(
         &self,
         caller: Option<&Caller>,
@@ -105,7 +108,8 @@ impl Applying<'_, '_> {
         checked.collect()
     }
 
-    /// An outcome as fields of a JSON object. Nodes compare them, so a failure has its code and no words.
+    /// Formats an outcome as the members of a JSON object. Nodes compare the result, so a failure includes its code but
+    /// no message.
     fn told(&mut self, outcome: &Outcome) -> String {
         let (how, reply) = match outcome {
             Outcome::Applied(reply) => ("applied", reply),

@@ -1,4 +1,5 @@
-//! Compacted partitions. Their records are rows by offset, so compaction deletes rows and rewrites no segment.
+//! Compacted partitions. Their records are stored as rows keyed by offset, so compaction deletes rows and never
+//! rewrites a segment.
 
 use std::sync::Arc;
 
@@ -7,16 +8,16 @@ use super::rows::{Kind, Page, number_in, scan};
 use super::{Applying, Code, Config, Record, Topic, Undone};
 use crate::{Catalog, Digest, Feature, Index, Offset, StateError, StateRead, TimeMs, record, variants};
 
-/// How far a compacted partition reaches.
+/// The offset range, size and compaction progress of a compacted partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Extent {
-    /// Name and id of its topic.
+    /// The name and id of the partition's topic.
     topic: (String, Index),
     /// The first offset that may be read.
     pub start: Offset,
     /// The offset that the next record will have.
     pub end: Offset,
-    /// Bytes of keys, values and headers.
+    /// The total size of all keys, values and headers in bytes.
     pub bytes: u64,
     /// The oldest record, and the time from which its retention counts.
     oldest: Option<(Offset, TimeMs)>,
@@ -32,14 +33,14 @@ record!(Extent {
     dirty
 });
 
-/// A record as it lies in its row, by the number of its format.
+/// The stored form of a record. The variant number is the format version.
 enum Stored {
     First { appended: TimeMs, record: Record },
 }
 variants!(Stored { 1 First { appended, record } });
 
 impl Extent {
-    /// None: it was deleted.
+    /// Returns the partition's topic, or `None` if the topic has been deleted.
     fn topic<'c>(&self, catalog: &'c Catalog) -> Option<&'c Topic> {
         catalog
             .topics
@@ -47,7 +48,7 @@ impl Extent {
             .filter(|topic| topic.id == self.topic.1)
     }
 
-    /// Whether the oldest record is to go; or the extent itself, with its topic.
+    /// Returns whether the oldest record is due for deletion, or the whole topic has been deleted.
     pub(super) fn is_to_trim(&self, catalog: &Catalog, now: TimeMs) -> bool {
         let Some(topic) = self.topic(catalog) else {
             return true;
@@ -63,7 +64,7 @@ impl Extent {
         })
     }
 
-    /// Whether the next record is old enough to replace others.
+    /// Returns whether the first uncompacted record is old enough to replace earlier records.
     pub(super) fn is_to_compact(&self, catalog: &Catalog, now: TimeMs) -> bool {
         let lag = self
             .topic(catalog)
@@ -74,10 +75,11 @@ impl Extent {
     }
 }
 
-/// Records of a compacted partition from an offset on: about `bytes_max` of them, and one at least if there is one.
+/// Reads about `bytes_max` bytes of records from a compacted partition, starting at `from`. Returns at least one record
+/// if any exists.
 ///
 /// # Errors
-/// The disk failed.
+/// Fails if the state cannot be read.
 pub fn records(
     rows: &dyn StateRead,
     stream: &str,
@@ -114,7 +116,7 @@ fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
     Kind::Record.key(&[stream.as_bytes(), &[0], &offset.0.to_be_bytes()])
 }
 
-/// Of the row with the newest compacted offset that has this record's key.
+/// Returns the key of the row that stores the newest compacted offset for this record's key.
 fn newest_key(stream: &str, record: &Record) -> Vec<u8> {
     Kind::Newest.key(&[
         stream.as_bytes(),
@@ -165,7 +167,8 @@ impl Applying<'_, '_> {
         Ok(base)
     }
 
-    /// Lets some records before `before` replace older ones with their keys.
+    /// Compacts one batch of the records before the offset `before`. Each record replaces the older record with the
+    /// same key.
     pub(super) fn compact(&mut self, stream: &str, before: Offset) -> Result<(), StateError> {
         let Some(
             mut extent @ Extent {
@@ -203,7 +206,7 @@ impl Applying<'_, '_> {
         self.keep_cleaned(stream, extent)
     }
 
-    /// Deletes some of the oldest records, as far as they are to go.
+    /// Deletes one batch of the oldest records that are due for deletion.
     pub(super) fn trim(&mut self, stream: &str) -> Result<(), StateError> {
         let is_due = |extent: &Extent| extent.is_to_trim(&self.machine.catalog, self.machine.time());
         let Some(mut extent) = self.extent(stream).filter(is_due) else {
@@ -223,7 +226,7 @@ impl Applying<'_, '_> {
 
     pub(super) fn expire_tombstone(&mut self, stream: String, offset: Offset) -> Result<(), StateError> {
         match self.extent(&stream) {
-            // The last record stays: by it a reader knows that it has come to the end.
+            // The last record is retained, because a reader needs it to detect the end of the partition.
             Some(extent) if offset.0 + 1 == extent.end.0 => self
                 .expire_in(Expiry::AGAIN_MS, &Expiry::Tombstone { stream, offset })
                 .map(drop),
@@ -261,7 +264,8 @@ impl Applying<'_, '_> {
         self.machine.kafka.extents.get(stream).cloned()
     }
 
-    /// Moves the extent's marks on to records that are still there.
+    /// Advances `oldest` and `dirty` to records that still exist, and saves the extent. Deletes the extent if it is
+    /// empty and its topic has been deleted.
     fn keep_cleaned(&mut self, stream: &str, mut extent: Extent) -> Result<(), StateError> {
         if let Some((from, _)) = extent.oldest {
             let first = stored(&*self.world.txn, stream, from, Page::ONE)?.next();

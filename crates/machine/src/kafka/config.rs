@@ -1,21 +1,20 @@
-//! What can be configured of a plain topic, by Kafka's names.
+//! The configuration options of plain topics, under their Kafka names.
 
 use super::Topic;
 use crate::limits;
 
-/// One of them.
+/// A topic configuration option.
 #[derive(Debug, Clone, Copy)]
 pub struct Config {
-    /// Its name.
     pub name: &'static str,
-    /// What counts where it is not set.
+    /// The value that applies if the option is not set.
     pub default: &'static str,
     values: Values,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Values {
-    /// A number from that one on.
+    /// An integer with this minimum.
     From(i64),
     OneOf(&'static [&'static str]),
 }
@@ -25,33 +24,33 @@ const fn config(name: &'static str, default: &'static str, values: Values) -> Co
 }
 
 impl Config {
-    /// How old records go.
+    /// The policy for removing old records.
     pub const POLICY: Config = config(
         "cleanup.policy",
         "delete",
         Values::OneOf(&["delete", "compact", "compact,delete", "delete,compact"]),
     );
-    /// The age at which records go; -1: none.
+    /// The age at which records are deleted, or -1 for no limit.
     pub const RETENTION_MS: Config = config("retention.ms", "604800000", Values::From(-1));
-    /// Bytes that each partition keeps; -1: all.
+    /// The number of bytes that each partition retains, or -1 for no limit.
     pub const RETENTION_BYTES: Config = config("retention.bytes", "-1", Values::From(-1));
-    /// The age at which a record replaces older ones with its key.
+    /// The age at which a record replaces older records with the same key.
     pub const COMPACTION_LAG_MS: Config = config("min.compaction.lag.ms", "600000", Values::From(0));
-    /// For how long a tombstone stays after that.
+    /// The time for which a tombstone is retained after it has been compacted.
     pub const TOMBSTONE_MS: Config = config("delete.retention.ms", "86400000", Values::From(0));
-    /// Bytes of a batch as it is sent.
+    /// The maximum size of a batch as sent, in bytes.
     pub const BATCH_BYTES: Config = config("max.message.bytes", "1048588", Values::From(0));
-    /// Whose clock gives records their timestamps.
+    /// Whether the producer's clock or the broker's clock provides record timestamps.
     pub const TIMESTAMP_TYPE: Config = config(
         "message.timestamp.type",
         "CreateTime",
         Values::OneOf(&["CreateTime", "LogAppendTime"]),
     );
-    /// How far a timestamp may lie ahead of the node's clock.
+    /// The maximum time by which a timestamp may be ahead of the node's clock.
     pub const AHEAD_MS: Config = config("message.timestamp.after.max.ms", "3600000", Values::From(0));
 }
 
-/// Those that have an effect.
+/// The options that have an effect.
 pub const CONFIGS: [Config; 8] = [
     Config::POLICY,
     Config::RETENTION_MS,
@@ -63,7 +62,8 @@ pub const CONFIGS: [Config; 8] = [
     Config::AHEAD_MS,
 ];
 
-/// These tune Kafka's files and replication. Tools set them, so they are kept and shown.
+/// Options that tune Kafka's own files and replication. They have no effect, but they are stored and reported because
+/// tools set them.
 const WITHOUT_EFFECT: [&str; 16] = [
     "compression.type",
     "file.delete.delay.ms",
@@ -83,7 +83,7 @@ const WITHOUT_EFFECT: [&str; 16] = [
     "unclean.leader.election.enable",
 ];
 
-/// The value as it is kept, or why it cannot be one.
+/// Validates an option's value and returns its normalized form.
 pub(super) fn checked(name: &str, value: &str) -> Result<String, String> {
     let value = value.split(',').map(str::trim).collect::<Vec<_>>().join(",");
     if value.len() > limits::NAME_BYTES_MAX || value.contains(char::is_control) {
@@ -112,25 +112,25 @@ pub(super) fn checked(name: &str, value: &str) -> Result<String, String> {
 }
 
 impl Topic {
-    /// What counts.
+    /// Returns the effective value of an option.
     #[must_use]
     pub fn text(&self, config: Config) -> &str {
         self.configs.get(config.name).map_or(config.default, String::as_str)
     }
 
-    /// The same as a number; none for -1.
+    /// Returns the effective value of an option as a number, or `None` for -1.
     #[must_use]
     pub fn number(&self, config: Config) -> Option<u64> {
         self.text(config).parse().ok()
     }
 
-    /// Whether only the newest record of each key is kept.
+    /// Returns whether only the newest record of each key is retained.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         self.text(Config::POLICY).contains("compact")
     }
 
-    /// A limit of retention, where the policy lets records go by it.
+    /// Returns a retention limit, if it is set and the cleanup policy includes `delete`.
     #[must_use]
     pub fn retention(&self, config: Config) -> Option<u64> {
         self.number(config)

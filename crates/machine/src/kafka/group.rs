@@ -1,4 +1,5 @@
-//! Who belongs to a consumer group, by Kafka's classic protocol: all members join, one of them assigns, and so a generation begins.
+//! Consumer group membership, using Kafka's classic protocol. A generation begins when all members have joined, and one
+//! of them then assigns the partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +8,28 @@ use bytes::Bytes;
 use super::Code;
 use crate::{TimeMs, numbered, record};
 
-/// A group. Its offsets are the named consumers that have its name.
+/// A consumer group. Its offsets are the named consumers that have the group's name.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Group {
-    /// How far it has come.
+    /// The group's phase in the rebalance protocol.
     pub phase: Phase,
-    /// Counts the rebalances.
+    /// The number of rebalances so far.
     pub generation: u32,
-    /// What kind of program its members are.
+    /// The type of the members, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// The way of assigning that they have agreed on.
+    /// The assignment protocol that the members have agreed on.
     pub protocol: String,
-    /// The member that assigns.
+    /// The id of the member that assigns partitions.
     pub leader: String,
-    /// By id.
+    /// The members, by id.
     pub members: BTreeMap<String, Member>,
-    /// What was committed beside offsets, by stream.
+    /// The metadata that was committed with the offsets, by stream.
     pub metadata: BTreeMap<String, String>,
-    /// Streams of applications in which it has made the consumer of its name, which then expires with it.
+    /// The application streams in which the group created its named consumer. Those consumers expire with the group.
     pub(super) made: BTreeSet<String>,
-    /// When a member came or went last.
+    /// The log time of the group's last change, such as a member joining or leaving.
     pub(super) changed: TimeMs,
-    /// When it is next looked at whether it has expired.
+    /// The log time of the next expiry check.
     pub(super) due: TimeMs,
 }
 record!(Group {
@@ -44,17 +45,17 @@ record!(Group {
     due
 });
 
-/// How far a group has come.
+/// The phase of a group in the rebalance protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Phase {
-    /// It has no members.
+    /// The group has no members.
     #[default]
     Empty,
-    /// It has got its first, and waits a moment for those that start at the same time.
+    /// The first member has joined. The group waits briefly for others that start at the same time.
     Gathering,
-    /// It waits for all members to join again.
+    /// The group waits for all members to rejoin.
     Joining,
-    /// It waits for its leader's assignments.
+    /// The group waits for its leader's assignments.
     Assigning,
     /// Each member has its assignment.
     Stable,
@@ -64,21 +65,21 @@ numbered!(Phase { Empty = 1, Gathering = 2, Joining = 3, Assigning = 4, Stable =
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
-    /// The instance id of a static member, which keeps its assignment over a restart.
+    /// The instance id of a static member, which retains its assignment across a restart.
     pub instance: Option<String>,
-    /// Its client id, for people.
+    /// The client id, for display only.
     pub client: String,
-    /// Where it came from, for people.
+    /// The client's host, for display only.
     pub host: String,
-    /// For how long it may be silent.
+    /// The session timeout: the maximum time without a heartbeat.
     pub session_ms: u32,
-    /// How long it may take to join again.
+    /// The rebalance timeout: the maximum time to rejoin.
     pub rebalance_ms: u32,
-    /// The protocols that it knows, the preferred one first, each with its subscription.
+    /// The supported protocols in order of preference, each with its subscription.
     pub protocols: Vec<(String, Bytes)>,
-    /// What it was given.
+    /// The assignment from the group's leader.
     pub assignment: Bytes,
-    /// Whether it waits for the next generation.
+    /// Whether the member has joined and is waiting for the next generation.
     pub has_joined: bool,
 }
 record!(Member {
@@ -93,7 +94,7 @@ record!(Member {
 });
 
 impl Member {
-    /// Its subscription under a protocol, if it knows that.
+    /// Returns the member's subscription for `protocol`, if it supports that protocol.
     #[must_use]
     pub fn subscription(&self, protocol: &str) -> Option<&Bytes> {
         self.protocols
@@ -103,14 +104,14 @@ impl Member {
     }
 }
 
-/// Who a client says that it is in a group.
+/// The identity that a client presents as a group member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The member's id.
     pub id: String,
     /// See [`Member::instance`].
     pub instance: Option<String>,
-    /// The generation that it knows.
+    /// The generation that the client believes to be current.
     pub generation: u32,
 }
 record!(Identity {
@@ -120,16 +121,16 @@ record!(Identity {
 });
 
 impl Group {
-    /// Whether it waits for members to join.
+    /// Returns whether the group is waiting for members to join.
     #[must_use]
     pub fn is_joining(&self) -> bool {
         matches!(self.phase, Phase::Gathering | Phase::Joining)
     }
 
-    /// The member of that id.
+    /// Returns the member with the given id.
     ///
     /// # Errors
-    /// There is none, or another process has taken its instance id.
+    /// Fails if the member does not exist, or if another process has taken over its instance id.
     pub fn member(&self, id: &str, instance: &Option<String>) -> Result<&Member, Code> {
         match self.holder(instance) {
             Some(holder) if holder != id => Err(Code::FENCED_INSTANCE_ID),
@@ -137,10 +138,10 @@ impl Group {
         }
     }
 
-    /// The same of this generation.
+    /// Returns the member, if its generation is the current one.
     ///
     /// # Errors
-    /// As [`Group::member`], or it knows another generation.
+    /// Fails like [`Group::member`], or if the member presents a different generation.
     pub fn current(&self, who: &Identity) -> Result<&Member, Code> {
         let member = self.member(&who.id, &who.instance)?;
         (who.generation == self.generation)
@@ -174,7 +175,7 @@ impl Group {
         let changes_nothing = before.as_ref().is_some_and(|before| match self.phase {
             // A static member was restarted.
             Phase::Stable if id != id_before => member.subscription(&self.protocol).is_some(),
-            // The leader joins again to have partitions assigned anew; the others have lost a response.
+            // The leader rejoins to trigger a reassignment. Any other member rejoins because it lost a response.
             Phase::Stable => before.protocols == member.protocols && id != self.leader,
             Phase::Assigning => before.protocols == member.protocols && id == id_before,
             Phase::Empty | Phase::Gathering | Phase::Joining => false,
@@ -216,7 +217,8 @@ impl Group {
         }
     }
 
-    /// Goes on without those that have not joined. A static member has until its session ends, if others have joined.
+    /// Ends the join phase and removes the members that have not joined. If any member has joined, static members are
+    /// retained until their session expires.
     pub(super) fn settle(&mut self, generation: u32) {
         if self.is_joining() && self.generation == generation {
             let has_any = self.members.values().any(|member| member.has_joined);
@@ -260,7 +262,7 @@ impl Group {
         };
     }
 
-    /// The first protocol of a member that all know.
+    /// Returns the first of a member's protocols that all members support.
     fn preferred<'m>(&self, member: &'m Member) -> Option<&'m str> {
         let mut names = member.protocols.iter().map(|(name, _)| name.as_str());
         names.find(|name| self.members.values().all(|other| other.subscription(name).is_some()))

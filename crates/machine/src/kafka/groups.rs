@@ -1,4 +1,4 @@
-//! Steps of consumer groups as entries: rights, limits, offsets, and their end.
+//! Applies consumer group operations: permissions, limits, offsets and expiry.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::{Applying, Code, Committed, Group, GroupStep, Identity, Phase, Refusa
 use crate::codec::Codec;
 use crate::{Caller, Consumer, Offset, Right, StateError, TimeMs, Wish, limits};
 
-/// The right that taking part in a group takes: to consume anything under its name.
+/// Returns the permission that group membership requires: to consume any stream under the group's name.
 #[must_use]
 pub fn group_wish(group: &str) -> Wish<'_> {
     Wish {
@@ -17,7 +17,7 @@ pub fn group_wish(group: &str) -> Wish<'_> {
     }
 }
 
-/// Streams, and where a group is to stand in each; none: nowhere.
+/// A group's new offset in each stream. `None` deletes the offset.
 type Moves = Vec<(String, Option<Offset>)>;
 
 impl Applying<'_, '_> {
@@ -25,7 +25,7 @@ impl Applying<'_, '_> {
         if name.is_empty() || name.len() > limits::TOPIC_NAME_BYTES_MAX || name.contains(char::is_control) {
             return Err(Code::INVALID_GROUP_ID.into());
         }
-        // No client can ask for these two.
+        // Only the coordinator submits `Evict` and `Settle`, so they need no permission.
         if !matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
             self.require(caller, &group_wish(name), Code::GROUP_AUTHORIZATION_FAILED)?;
         }
@@ -68,7 +68,7 @@ impl Applying<'_, '_> {
         Ok(generation)
     }
 
-    /// Checks offsets, and notes their metadata in the group.
+    /// Validates the committed offsets, and stores their metadata in the group.
     fn moves(
         &self,
         caller: Option<&Caller>,
@@ -147,7 +147,8 @@ impl Applying<'_, '_> {
         Ok(self.forget_group(name, |_| true)?)
     }
 
-    /// Named consumers that it has not made itself stay.
+    /// Removes the group if it has expired, and otherwise schedules the next check. Named consumers that the group did
+    /// not create are retained.
     pub(super) fn expire_group(&mut self, name: &str, due: TimeMs) -> Result<(), StateError> {
         let Some(group) = self
             .machine
@@ -198,7 +199,8 @@ impl Applying<'_, '_> {
     }
 }
 
-/// How large a step may leave the members of its group. Nothing keeps a rebalance from ending, or a member from leaving.
+/// Returns the limit on the encoded size of a group's members after `step`. The limit never prevents a rebalance from
+/// completing or a member from leaving.
 fn bytes_max(step: &GroupStep) -> usize {
     match step {
         GroupStep::Join { is_new: true, .. } => limits::GROUP_BYTES_MAX / 2,
@@ -219,7 +221,7 @@ fn may_commit(group: &Group, by: Option<&Identity>, offsets: &[Committed]) -> Re
                 .then_some(())
                 .ok_or(Code::REBALANCE_IN_PROGRESS)
         }
-        // Of offsets that are deleted the coordinator has seen that no member subscribes to them.
+        // For deleted offsets, the coordinator has already checked that no member subscribes to their topics.
         None if group.members.is_empty() || offsets.iter().all(|committed| committed.offset.is_none()) => Ok(()),
         None => Err(Code::UNKNOWN_MEMBER_ID),
     }

@@ -1,7 +1,7 @@
-//! What Kafka's clients have in the log: topics, idempotent producers, and consumer groups.
+//! The replicated state of Kafka clients: topics, idempotent producers and consumer groups.
 //!
-//! A partition is a stream, and a group's offset in it is a named consumer. Nothing here reads Kafka's wire format: the node that was
-//! asked has checked and unpacked what stands in an entry.
+//! A partition is a stream, and a group's offset in a partition is a named consumer. This module does not parse Kafka's
+//! wire format: the node that received the request has already validated and decoded it.
 
 mod append_times;
 mod cleaning;
@@ -35,11 +35,11 @@ pub use topic::{ChangeTopic, Topic, TopicStep};
 use crate::codec::Codec;
 use crate::{Caller, Decision, Index, Machine, StateError, Stop, Wish, World, limits};
 
-/// Why an operation ends early.
+/// The reason why an operation did not complete.
 enum Undone {
-    /// It has changed nothing, and the entry goes on.
+    /// The operation was rejected and had no effect. The rest of the entry is still applied.
     Refused(Refusal),
-    /// The entry does not.
+    /// The entry cannot be applied.
     Stop(Stop),
 }
 
@@ -61,7 +61,7 @@ impl From<StateError> for Undone {
     }
 }
 
-/// An entry while it is applied.
+/// The context for applying one entry.
 struct Applying<'a, 'w> {
     machine: &'a mut Machine,
     world: &'a mut World<'w>,
@@ -93,13 +93,14 @@ fn name_of(caller: Option<&Caller>) -> &str {
 }
 
 impl Machine {
-    /// Groups and compacted partitions.
+    /// Returns the in-memory state of groups and compacted partitions.
     #[must_use]
     pub fn kafka(&self) -> &State {
         &self.kafka
     }
 
-    /// Nothing of an entry is applied before all of its commands can be.
+    /// Checks that the code for all of an entry's commands is available. No part of the entry may be applied before
+    /// that.
     pub(crate) fn require_kafka(&self, requests: &[Request], world: &mut World<'_>) -> Result<(), Stop> {
         for request in requests {
             if let Operation::Produce { produce } = &request.operation

@@ -1,4 +1,4 @@
-//! What Kafka's clients ask for, as it stands in the log.
+//! The requests of Kafka clients, as they are stored in the log.
 
 use std::collections::BTreeMap;
 
@@ -7,31 +7,26 @@ use bytes::Bytes;
 use super::{Identity, Member};
 use crate::{Caller, Offset, TimeMs, record, variants};
 
-/// An operation, and who asks for it. An entry holds those of many clients.
+/// An operation and its caller. One entry contains the requests of many clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// None: whoever it is has shown no credentials.
+    /// The authenticated client, or `None` if the client presented no credentials.
     pub caller: Option<Caller>,
-    /// What.
     pub operation: Operation,
 }
 record!(Request { caller, operation });
 
-/// Each is done as a whole, or refused.
+/// An atomic operation: it is either applied completely or rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
-    /// Answers with the id of a new idempotent producer.
+    /// Creates an idempotent producer, and returns its id.
     NewProducer,
-    /// Answers with the offset of the first record.
-    Produce {
-        /// What, and where to.
-        produce: Produce,
-    },
-    /// Answers with the group's generation; while members join, with the one to come.
+    /// Appends a batch, and returns the offset of its first record.
+    Produce { produce: Produce },
+    /// Updates a group, and returns its generation. While members are joining, returns the next generation.
     Group {
-        /// Its name.
+        /// The group's name.
         group: String,
-        /// What happens to it.
         step: GroupStep,
     },
 }
@@ -46,9 +41,9 @@ variants!(Operation {
 pub struct Produce {
     /// The topic's name.
     pub topic: String,
-    /// Counted from 0.
+    /// The partition number, starting at 0.
     pub partition: u32,
-    /// None: the producer is not idempotent.
+    /// The batch's sequence information, or `None` if the producer is not idempotent.
     pub sequenced: Option<Sequenced>,
     /// The records.
     pub load: Load,
@@ -60,33 +55,30 @@ record!(Produce {
     load
 });
 
-/// The place of a batch among those of an idempotent producer.
+/// The position of a batch in the sequence of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sequenced {
     /// The producer's id.
     pub producer: u64,
-    /// Sequences begin at 0 in each epoch.
+    /// The producer's epoch. Sequence numbers restart at 0 in each epoch.
     pub epoch: u16,
-    /// The sequence of the first record.
+    /// The sequence number of the first record.
     pub first: u32,
 }
 record!(Sequenced { producer, epoch, first });
 
-/// Records, in the form that their topic needs.
+/// The records of a batch, in the form that their topic requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Load {
-    /// Kept as the producer has packed them.
+    /// An opaque batch, which is stored as the producer encoded it.
     Batch {
-        /// How many records.
+        /// The number of records.
         count: u32,
-        /// A record batch that was checked.
+        /// The validated record batch.
         bytes: Bytes,
     },
-    /// Looked into: commands, and records of a compacted topic.
-    Records {
-        /// In order.
-        records: Vec<Record>,
-    },
+    /// Decoded records, for command topics and compacted topics.
+    Records { records: Vec<Record> },
 }
 variants!(Load {
     1 Batch { count, bytes },
@@ -96,13 +88,12 @@ variants!(Load {
 /// One record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {
-    /// Its timestamp.
+    /// The record's timestamp.
     pub time: TimeMs,
-    /// Its key.
     pub key: Option<Bytes>,
-    /// None: a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// In order; a name may come twice.
+    /// The headers in order. A name may occur more than once.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 record!(Record {
@@ -112,49 +103,48 @@ record!(Record {
     headers
 });
 
-/// What can happen to a group. Heartbeats are no entries.
+/// An operation on a group. Heartbeats are not written to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupStep {
-    /// A member joins, or joins again.
+    /// A member joins or rejoins.
     Join {
-        /// Its id.
+        /// The member's id.
         id: String,
-        /// Whether the coordinator has just given it that id.
+        /// Whether the coordinator has just assigned this id.
         is_new: bool,
-        /// `consumer`, or `connect`, or whatever all members say.
+        /// The protocol type, such as `consumer` or `connect`. All members must agree on it.
         protocol_type: String,
-        /// What it says of itself.
+        /// The member's description of itself.
         member: Member,
     },
-    /// The group's leader says who gets what.
+    /// The group's leader assigns the partitions.
     Assign {
         /// The leader.
         by: Identity,
-        /// By member.
+        /// The assignments, by member id.
         assignments: BTreeMap<String, Bytes>,
     },
     /// A member leaves.
     Leave {
-        /// Its id; empty: whichever has the instance id.
+        /// The member's id. If it is empty, `instance` identifies the member.
         id: String,
         /// The instance id of a static member.
         instance: Option<String>,
     },
-    /// The coordinator has not heard from these members in time.
+    /// The coordinator removes members whose session has timed out.
     Evict {
-        /// Their ids.
+        /// The ids of the members.
         members: Vec<String>,
     },
-    /// The coordinator waits no longer for members to join.
+    /// The coordinator stops waiting for members to join.
     Settle {
         /// The generation that ends.
         generation: u32,
     },
     /// Offsets are committed.
     Commit {
-        /// None: somebody outside the group, which must be empty.
+        /// The committing member, or `None` for a client outside the group. In that case, the group must be empty.
         by: Option<Identity>,
-        /// The offsets.
         offsets: Vec<Committed>,
     },
     /// The group is deleted, with its offsets.
@@ -170,16 +160,16 @@ variants!(GroupStep {
     7 Delete {},
 });
 
-/// Where a group stands in a partition.
+/// A group's committed offset in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
     /// The topic's name.
     pub topic: String,
-    /// Counted from 0.
+    /// The partition number, starting at 0.
     pub partition: u32,
-    /// None: the offset is deleted.
+    /// The new offset, or `None` to delete the offset.
     pub offset: Option<Offset>,
-    /// The client's own.
+    /// Opaque metadata from the client.
     pub metadata: String,
 }
 record!(Committed {

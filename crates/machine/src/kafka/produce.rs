@@ -1,4 +1,4 @@
-//! A batch comes to a partition.
+//! Appends a produced batch to a partition.
 
 use bytes::Bytes;
 
@@ -43,7 +43,7 @@ impl Applying<'_, '_> {
                     entry.record_append_time(topic, &stream, base)?;
                     Ok(base)
                 }
-                // The name has come to mean something else since the node looked: the client asks again.
+                // The topic's type has changed since the node decoded the request. This error makes the client retry.
                 _ => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
             }
         };
@@ -55,7 +55,7 @@ impl Applying<'_, '_> {
     }
 
     fn append_batch(&mut self, stream: String, count: u32, batch: Bytes) -> Offset {
-        // The bytes are those of the entry, so nodes need to compare no more than where they go.
+        // The batch's bytes come from the entry, so nodes only need to compare its destination.
         put_bytes(stream.as_bytes(), &mut self.machine.trail);
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
         self.world.txn.emit_batch(&stream, base, batch);

@@ -1,18 +1,19 @@
-//! Idempotent producers. Unlike a session, a producer's sequences have no gaps: a batch that has overtaken another one is refused.
+//! Idempotent producers. Unlike the sequence numbers of a session, those of a producer must be contiguous, so an
+//! out-of-order batch is rejected.
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
 use super::{Applying, Code, Sequenced, Undone, name_of};
 use crate::{Caller, Index, Offset, Right, StateError, TimeMs, Wish, limits, record};
 
-/// Sequences are 31 bits wide, and go on with 0.
+/// Sequence numbers are 31 bits wide, and wrap around to 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
 
 struct Producer {
     principal: String,
-    /// When it has written last.
+    /// The log time of the producer's last write.
     used: TimeMs,
-    /// Whether all that it has written is known. One that had expired goes on with whichever sequence it has come to.
+    /// Whether the producer's whole history is known. A producer that has expired may resume at any sequence number.
     is_whole: bool,
 }
 record!(Producer {
@@ -21,13 +22,14 @@ record!(Producer {
     is_whole
 });
 
-/// A batch that was appended. The last ones of each producer and partition are kept, all of one epoch.
+/// An appended batch. The most recent batches of each producer and partition are retained to detect retries. Invariant:
+/// they all have the same epoch.
 struct Appended {
     epoch: u16,
     first: u32,
     count: u32,
     base: Offset,
-    /// The entry that created its topic.
+    /// The index of the entry that created the batch's topic.
     topic: Index,
 }
 record!(Appended {
@@ -67,7 +69,8 @@ impl Applying<'_, '_> {
         )
     }
 
-    /// The offset of a batch: that of the first time, where it is a retry, and else what `append` gives.
+    /// Appends a batch at most once, and returns its base offset. For a retry, returns the original offset without
+    /// calling `append`.
     pub(super) fn once(
         &mut self,
         caller: Option<&Caller>,
@@ -89,7 +92,8 @@ impl Applying<'_, '_> {
                 .into());
         }
         let is_whole = known.as_ref().is_some_and(|known| known.is_whole);
-        // By the topic's name: when a topic is created again, some producers count on, and others begin anew.
+        // The key uses the topic's name rather than its id. When a topic is recreated, some producers continue their
+        // sequence and others restart at 0.
         let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
         let mut batches: Vec<Appended> = self.get(&key)?.unwrap_or_default();
         let topic = self

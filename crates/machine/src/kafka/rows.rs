@@ -1,4 +1,4 @@
-//! The table in which all of this lies, and what is held in memory beside it.
+//! The table that stores the Kafka state, and the part of that state that is cached in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,22 +11,22 @@ use crate::codec::Codec;
 use crate::machine::{KAFKA_TABLE, decode};
 use crate::{Row, Shape, StateError, StateRead, TimeMs, limits};
 
-/// The first byte of a key, and what follows it.
+/// The first byte of a key. Each variant describes the rest of the key.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     /// The group's name.
     Group = 1,
     /// The stream of a compacted partition.
     Extent = 2,
-    /// Such a stream, a zero, and an offset.
+    /// The stream of a compacted partition, a zero byte, and an offset.
     Record = 3,
-    /// Such a stream, a zero, and SHA-256 of a record's key.
+    /// The stream of a compacted partition, a zero byte, and the SHA-256 of a record's key.
     Newest = 4,
     /// The producer's id.
     Producer = 5,
     /// The producer's id, a partition, and its topic.
     Batches = 6,
-    /// A time, and what may expire then.
+    /// The due time, and the item to check for expiry.
     Expiry = 7,
     /// The stream of a plain partition that is not compacted.
     AppendTimes = 8,
@@ -40,14 +40,14 @@ impl Kind {
     }
 }
 
-/// What nodes look at all the time, as of one index. Clones share it.
+/// The frequently read Kafka state as of one index. Clones share the data.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
-    /// By name.
+    /// The consumer groups, by name.
     pub groups: Arc<BTreeMap<String, Arc<Group>>>,
-    /// Compacted partitions that were written to, by stream.
+    /// The compacted partitions that have been written to, by stream.
     pub extents: Arc<BTreeMap<String, Extent>>,
-    /// The other partitions of plain topics, by stream.
+    /// The append times of the uncompacted partitions of plain topics, by stream.
     pub append_times: Arc<BTreeMap<String, Arc<AppendTimes>>>,
     pub(super) expiry_next: Option<TimeMs>,
 }
@@ -77,7 +77,7 @@ fn by_name<T: Codec>(rows: &dyn StateRead, kind: Kind) -> Result<BTreeMap<String
         .collect())
 }
 
-/// A scan ends with the row that reaches either.
+/// The limits of a scan. The scan ends with the row that reaches either limit.
 #[derive(Clone, Copy)]
 pub(super) struct Page {
     pub rows: usize,
@@ -90,14 +90,14 @@ impl Page {
         rows: usize::MAX,
         bytes: usize::MAX,
     };
-    /// What one entry cleans.
+    /// The limit on the cleanup work of one entry.
     pub const STEP: Page = Page {
         rows: limits::PURGE_ROWS_MAX,
         bytes: limits::SCAN_BYTES_MAX,
     };
 }
 
-/// Rows under a prefix, each with the rest of its key, from the rest `from` on.
+/// Scans the rows under `prefix`, starting at the key suffix `from`. Returns each row with its key suffix.
 pub(super) fn scan<T: Codec>(
     rows: &dyn StateRead,
     prefix: &[u8],
@@ -116,7 +116,7 @@ pub(super) fn scan<T: Codec>(
     found.into_iter().collect()
 }
 
-/// The number with which the rest of a key begins.
+/// Returns the big-endian number at the start of a key suffix.
 pub(super) fn number_in(rest: &[u8]) -> u64 {
     u64::from_be_bytes(rest.first_chunk().copied().unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! For tests: an entry of every operation, in an order in which each finds what it needs.
+//! Test data: an entry for every operation, ordered so that each one succeeds.
 
 use super::*;
 use crate::{Body, Offset, TimeMs};

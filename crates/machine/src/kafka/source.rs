@@ -1,47 +1,44 @@
-//! What the name of a topic stands for.
+//! Resolution of topic names.
 
 use std::collections::BTreeSet;
 
 use super::Topic;
 use crate::{Catalog, Right, Wish, feed_of};
 
-/// Behind an application's name: where its commands come in, and where their replies go.
+/// The suffixes that follow an application's name in its command topic and its reply topic.
 pub const COMMANDS: &str = ".commands.in";
 pub(super) const REPLIES: &str = ".commands.out";
 
-/// The stream with the replies to the commands that an application got as records.
+/// Returns the stream that holds the replies to the commands that an application received as Kafka records.
 #[must_use]
 pub fn replies_of(application: &str) -> String {
     format!("{application}{REPLIES}")
 }
 
-/// Whether a stream is a partition of a plain topic. All others begin with a letter.
+/// Returns whether a stream is a partition of a plain topic. The names of partitions start with a digit, and all other
+/// stream names start with a letter.
 #[must_use]
 pub fn is_partition(stream: &str) -> bool {
     stream.starts_with(|first: char| first.is_ascii_digit())
 }
 
-/// See the module.
+/// The object that a topic name refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source<'a> {
-    /// A topic without any code.
+    /// A topic that does not belong to an application.
     Plain(&'a Topic),
-    /// A stream, to be read.
+    /// A read-only stream.
     Stream {
-        /// Its name.
         stream: &'a str,
-        /// The version that later events are brought down into.
+        /// The version to which newer events are downcast.
         version: Option<u16>,
     },
-    /// Commands, to be written. It holds no records.
-    Commands {
-        /// Whose.
-        application: &'a str,
-    },
+    /// An application's write-only command topic. It stores no records.
+    Commands { application: &'a str },
 }
 
 impl<'a> Source<'a> {
-    /// How many partitions it has.
+    /// Returns the number of partitions.
     #[must_use]
     pub fn partitions(self) -> u32 {
         match self {
@@ -50,7 +47,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The stream of a partition, if there is such a partition.
+    /// Returns the stream of a partition, or `None` if the partition does not exist.
     #[must_use]
     pub fn stream(self, partition: u32) -> Option<String> {
         (partition < self.partitions()).then(|| match self {
@@ -60,7 +57,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// The right that reading takes.
+    /// Returns the permission that is required to read the topic.
     #[must_use]
     pub fn to_read(self) -> Wish<'a> {
         match self {
@@ -70,7 +67,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The right that moving a group's offset takes.
+    /// Returns the permission that is required to commit an offset for `group`.
     #[must_use]
     pub fn to_commit(self, group: &'a str) -> Wish<'a> {
         match self {
@@ -87,7 +84,8 @@ impl<'a> Source<'a> {
 }
 
 impl Catalog {
-    /// What a topic's name stands for. A plain topic keeps its name when an application comes with a stream of the same.
+    /// Resolves a topic name. A plain topic takes precedence over a stream of the same name that an application
+    /// declares later.
     #[must_use]
     pub fn source<'a>(&'a self, name: &'a str) -> Option<Source<'a>> {
         if let Some(topic) = self.topics.get(name) {
@@ -107,11 +105,12 @@ impl Catalog {
             .parse::<u16>()
             .ok()
             .filter(|version| *version > 0 && version.to_string() == digits);
-        // A revert takes the newest version back, and its readers read on.
+        // The version does not have to exist, so that its readers can continue after a revert has removed it.
         (version.is_some() && self.has_stream(stream)).then_some(Source::Stream { stream, version })
     }
 
-    /// The topics that are listed. `STREAM.vN` is not: a subscription by pattern would get each event several times.
+    /// Returns the topic names to list. `STREAM.vN` is omitted, because a pattern subscription would otherwise receive
+    /// each event several times.
     #[must_use]
     pub fn topic_names(&self) -> BTreeSet<String> {
         let mut names: BTreeSet<String> = self
@@ -128,7 +127,7 @@ impl Catalog {
         names
     }
 
-    /// The plain topic and the partition that a stream is.
+    /// Returns the plain topic and partition number that `stream` belongs to.
     #[must_use]
     pub fn partition_of(&self, stream: &str) -> Option<(&Topic, u32)> {
         let id: u64 = stream.split_once('-')?.0.parse().ok()?;

@@ -1,4 +1,4 @@
-//! Plain topics: created, configured, grown, trimmed and deleted.
+//! Creating, configuring, expanding, trimming and deleting plain topics.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,15 @@ use crate::{
     Catalog, Decision, Index, Machine, Offset, Right, Stop, TrimStreams, Wish, World, limits, record, refused, variants,
 };
 
-/// A topic without any code.
+/// A topic that does not belong to an application.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topic {
-    /// Its name.
     pub name: String,
-    /// The entry that created it.
+    /// The index of the entry that created the topic.
     pub id: Index,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// What was set.
+    /// The options that were set explicitly.
     pub configs: BTreeMap<String, String>,
 }
 record!(Topic {
@@ -29,19 +28,20 @@ record!(Topic {
 });
 
 impl Topic {
-    /// The stream of a partition, as in `57-orders.0`. With the id in it, a topic that is created again begins at offset 0.
+    /// Returns the stream of a partition, such as `57-orders.0`. The name includes the topic's id, so a recreated topic
+    /// starts at offset 0.
     #[must_use]
     pub fn stream(&self, partition: u32) -> String {
         let name = self.name.get(..limits::NAME_BYTES_MAX).unwrap_or(&self.name);
         format!("{}-{}.{partition}", self.id, name.to_ascii_lowercase())
     }
 
-    /// Those of all partitions.
+    /// Returns the streams of all partitions.
     pub fn streams(&self) -> impl Iterator<Item = String> {
         (0..self.partitions).map(|partition| self.stream(partition))
     }
 
-    /// Whether Kafka allows that name.
+    /// Returns whether `name` is a valid Kafka topic name.
     #[must_use]
     pub fn is_name(name: &str) -> bool {
         let is_legal = name
@@ -54,38 +54,36 @@ impl Topic {
 /// Changes a plain topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeTopic {
-    /// Its name.
+    /// The topic's name.
     pub topic: String,
-    /// How.
     pub step: TopicStep,
 }
 record!(ChangeTopic { topic, step });
 
-/// What can happen to a topic.
+/// An operation on a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicStep {
-    /// It comes to be.
+    /// Creates the topic.
     Create {
-        /// With so many partitions.
+        /// The number of partitions.
         partitions: u32,
-        /// None: the default.
+        /// The options to set. `None` selects the default.
         configs: BTreeMap<String, Option<String>>,
     },
-    /// It changes.
+    /// Adds partitions or changes options.
     Alter {
-        /// More partitions than it has; none: as many.
+        /// The new partition count, which must be larger than the current one. `None` leaves it unchanged.
         partitions: Option<u32>,
-        /// None: the default again. Others stay.
+        /// The options to change. `None` restores the default. Options that are not listed are unchanged.
         configs: BTreeMap<String, Option<String>>,
     },
-    /// The oldest records of a partition go.
+    /// Deletes the oldest records of a partition.
     Trim {
-        /// Which.
         partition: u32,
-        /// The first record that stays.
+        /// The first offset to retain.
         before: Offset,
     },
-    /// It goes, with its records and the offsets in it.
+    /// Deletes the topic, with its records and committed offsets.
     Delete,
 }
 variants!(TopicStep {
@@ -96,10 +94,11 @@ variants!(TopicStep {
 });
 
 impl ChangeTopic {
-    /// The topic as this entry at `index` would make or find it.
+    /// Validates the change without applying it. Returns the topic as it would be after an entry at `index`, or the
+    /// existing topic for a trim or delete.
     ///
     /// # Errors
-    /// The refusal that it would get.
+    /// Returns the refusal that the entry would receive.
     pub fn outcome(&self, catalog: &Catalog, index: Index) -> Result<Topic, Decision> {
         let name = &self.topic;
         match (&self.step, catalog.topics.get(name)) {
@@ -132,7 +131,7 @@ impl ChangeTopic {
         }
     }
 
-    /// The right that it takes.
+    /// Returns the permission that the change requires.
     #[must_use]
     pub fn wish(&self) -> Wish<'_> {
         match self.step {
@@ -143,7 +142,7 @@ impl ChangeTopic {
         }
     }
 
-    /// For the audit: these words stay.
+    /// Returns the description for the audit stream. The wording is replicated state and must not change.
     pub(crate) fn detail(&self) -> String {
         let verb = match self.step {
             TopicStep::Create { .. } => "create",
@@ -220,12 +219,13 @@ impl Machine {
                 return self.trim_streams(index, TrimStreams { starts }, world);
             }
             TopicStep::Delete => {
-                // The rows of a compacted one go step by step, once it is gone.
+                // The rows of a compacted topic are deleted incrementally after the topic has been removed.
                 for stream in topic.streams() {
                     self.consumers.remove_all(&stream);
                     Applying::new(self, index, world).delete_append_times(&stream)?;
                     if let Some(end) = self.position.streams.get(&stream).copied() {
-                        // Its records go by its start, and then the stream itself.
+                        // Moving the start to the end deletes the records. The stream itself is removed when it
+                        // expires.
                         self.stream_starts_mut().insert(stream.clone(), end);
                         Applying::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
                     }
@@ -236,7 +236,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Has a stream begin later, wherever its records lie.
+    /// Advances the start of a stream, whether its records are stored in segments or as compacted rows.
     pub(crate) fn start_at(
         &mut self,
         index: Index,

@@ -1,22 +1,22 @@
-//! Fields that move from one document into another, while the rest of both stays as it is.
+//! Copying selected fields between documents, leaving all other fields unchanged.
 
 use std::borrow::Cow;
 
 use crate::json::{self, Items};
 
-/// A document that has no fields.
+/// The error for a document that is not a JSON object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it is no JSON object, and fields of one move")]
 pub(crate) struct NoObject;
 
-/// A field on its way: the names that lead to it from here on, and its value, if it has one.
+/// A field to copy: the member names on its path, and its value if it has one.
 struct Field<'d> {
     names: Vec<Cow<'d, str>>,
     value: Option<&'d [u8]>,
 }
 
-/// The document with those fields as another has them; without the fields that it has not. None stands for an empty one. A `part` keeps
-/// no object that held nothing but such fields.
+/// Returns `document` with `fields` replaced by their values in `other`. Fields that `other` lacks are removed. `None`
+/// is treated as an empty object. If `part` is set, a nested object that contained only removed fields is removed too.
 pub(crate) fn with_fields_of(
     document: Option<&[u8]>,
     other: Option<&[u8]>,
@@ -26,7 +26,7 @@ pub(crate) fn with_fields_of(
     let (document, other) = (object(document)?, object(other)?);
     let fields = fields.iter().map(|pointer| {
         let names: Vec<Cow<'_, str>> = pointer.split('/').skip(1).map(json::unescaped).collect();
-        // Only of objects: a place in a list is no field.
+        // Pointers descend only into objects, because an array element is not a field.
         let value = names.iter().try_fold(other, |object, name| json::member(object, name));
         Field { names, value }
     });
@@ -39,7 +39,7 @@ fn object(document: Option<&[u8]>) -> Result<&[u8], NoObject> {
     json::is_object(document).then_some(document).ok_or(NoObject)
 }
 
-/// An object with these fields, whose names up to `depth` have led to it.
+/// Returns `object` with `fields` applied. The first `depth` names of each field's path lead to `object`.
 fn merged(object: &[u8], fields: &[&Field<'_>], depth: usize, part: bool) -> Vec<u8> {
     let mut made = vec![b'{'];
     let mut put = |name: &[u8], value: &[u8]| {
@@ -84,7 +84,7 @@ fn under<'f, 'd>(fields: &[&'f Field<'d>], name: &str, depth: usize) -> Vec<&'f 
     under.copied().collect()
 }
 
-/// What a member becomes: it is one of the fields itself, or holds some of them.
+/// Returns the new value of a member that either is one of `fields` or contains some of them.
 fn changed(value: Option<&[u8]>, fields: &[&Field<'_>], depth: usize, part: bool) -> Option<Vec<u8>> {
     if let [field] = fields
         && field.names.len() == depth
@@ -181,7 +181,7 @@ mod tests {
     }
 
     proptest! {
-        /// What was split becomes one again, whatever fields it had.
+        /// Splitting a document and merging the parts restores it, whichever fields it has.
         #[test]
         fn fields_that_left_come_back(document in document(), nested in any::<bool>()) {
             let fields: &[&str] = if nested { &["/a/b", "/c"] } else { &["/a"] };
@@ -191,7 +191,7 @@ mod tests {
             for pointer in ["/a", "/a/b", "/a/c", "/b", "/b/b", "/c", "/c/b"] {
                 let found = |document: &str| {
                     let value = json::find(document.as_bytes(), pointer).map(json::value);
-                    // The members of an object may have changed places.
+                    // The members of an object may have been reordered.
                     value.map(|value| if value.starts_with(b"{") { b"{".to_vec() } else { value.to_vec() })
                 };
                 prop_assert_eq!(found(&whole), found(&document), "{} of {}", pointer, whole);

@@ -1,4 +1,4 @@
-//! Tables to come, filled with the rows that are there, a batch an entry.
+//! Backfill of the target tables of moves, at one batch per entry.
 
 use std::fmt;
 
@@ -16,13 +16,12 @@ use crate::{Awaited, Catalog, ChangeId, Decision, Index, Misuse, StoredMove, rec
 /// Moves the next rows of a table. After the switch, checks them for missing parts instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FillTable {
-    /// The application.
     pub application: String,
-    /// The place of the move among those that its change brings.
+    /// The position of the move in its change's list of moves.
     pub number: u64,
-    /// How far it must be, so that a batch of an earlier leader does nothing.
+    /// The expected backfill cursor. It ensures that a stale batch from an earlier leader has no effect.
     pub after: Bytes,
-    /// Rows to move, at most.
+    /// The maximum number of rows to move.
     pub rows: u64,
 }
 record!(FillTable {
@@ -32,7 +31,7 @@ record!(FillTable {
     rows
 });
 
-/// The next batch of an application's moves, if one is due; `rows` of it at most.
+/// Returns the next backfill batch for an application's moves, of at most `rows` rows, if one is due.
 #[must_use]
 pub fn next_move(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> {
     let moving = catalog.moving(name).filter(|moving| !moving.paused)?;
@@ -45,7 +44,7 @@ pub fn next_move(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> 
     })
 }
 
-/// What the moves that a change brings have against its switch.
+/// Returns the blockers of a change's switch that are caused by its moves.
 pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<Awaited> {
     let application = catalog.upgrade(change).map(|upgrade| &upgrade.application);
     let moving = application.and_then(|name| catalog.moving(name));
@@ -70,35 +69,35 @@ fn blocker(moving: &Moving, one: &StoredMove) -> Option<Awaited> {
     (one.done.is_none() || ahead.has_unfit()).then_some(Awaited::Moved { ahead })
 }
 
-/// A move that is not at its end, or that some rows are in the way of.
+/// The status of a move that is incomplete or has violations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MoveAhead {
-    /// The change that brings it.
+    /// The change that the move belongs to.
     pub change: ChangeId,
-    /// Where the rows come from.
+    /// The source table.
     pub from: String,
-    /// Where they go.
+    /// The target table.
     pub to: String,
-    /// Rows that were moved.
+    /// The number of rows that the backfill has scanned.
     pub looked: u64,
-    /// Whether that waits for an operator.
+    /// Whether an operator has paused the backfill.
     pub paused: bool,
-    /// Rows that want a place that another one has.
+    /// The number of rows whose target key is owned by another row.
     pub clashes: u64,
-    /// Rows that cannot be moved.
+    /// The number of rows that cannot be moved.
     pub failed: u64,
-    /// One of them.
+    /// An example of a conflicting or failed row.
     pub first: Option<Unfit>,
 }
 
 impl MoveAhead {
-    /// Whether there are rows that are in its way.
+    /// Returns whether any rows conflict or cannot be moved.
     pub(crate) fn has_unfit(&self) -> bool {
         self.clashes + self.failed > 0
     }
 }
 
-/// What is wrong, and what to do about it.
+/// Describes the problem and how to fix it.
 impl fmt::Display for MoveAhead {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let MoveAhead { from, to, looked, .. } = self;
@@ -133,7 +132,7 @@ impl fmt::Display for MoveAhead {
 }
 
 impl Machine {
-    /// Moves the next rows of a table, or says why not.
+    /// Moves the next batch of a table's rows. Refuses a batch that is not the one due.
     pub(crate) fn fill_table(
         &mut self,
         index: Index,
@@ -167,7 +166,7 @@ impl Machine {
         match visited {
             Ok(()) => {}
             Err(Misuse::Stop(stop)) => return Err(stop),
-            // It is noted with the move otherwise.
+            // A row that cannot be moved is recorded with the move, so this error is unexpected.
             Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.to_string())),
         }
         let listed = (context.take_indexing(), context.into_effects());
@@ -181,7 +180,7 @@ impl Machine {
                 one.reached = last.clone();
             }
             one.done = (!found.more).then_some(time);
-            // What nodes did alike is part of what they compare, and the reasons for people are not.
+            // Nodes compare the progress of the backfill, but not the human-readable samples.
             let mut said = one.clone();
             said.samples.clear();
             self.position.digest.chain(&said.to_bytes());

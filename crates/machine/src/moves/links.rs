@@ -1,7 +1,7 @@
-//! Which row came from which, where a move gives rows other keys or several tables become one: so that two rows that want the same place
-//! are found, and what lies there of a row is found again whatever its document says since.
+//! Links between source and target rows, for moves that change keys or merge tables. Links detect two rows that map to
+//! the same target key, and locate a row's copy even after its document has changed.
 //!
-//! Each pair is noted under both of its keys. Beside them stands which rows cannot be moved.
+//! Each link is stored under both of its keys. The same table also marks the rows that cannot be moved.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ const BY_NEW: u8 = 2;
 const FAILED: u8 = 3;
 const PARTIAL: u8 = 4;
 
-/// A row of before and one that came of it, by that move.
+/// A link between a source row and the target row that the move `number` produced from it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Pair {
     pub(crate) number: usize,
@@ -24,7 +24,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// The two keys under which it is noted.
+    /// Returns the two keys under which the link is stored.
     pub(crate) fn places(&self, to: TableId) -> [Vec<u8>; 2] {
         let number = [number_of(self.number)];
         [
@@ -33,7 +33,7 @@ impl Pair {
         ]
     }
 
-    /// What came of a row of before, as noted under that key.
+    /// Decodes a link from a key in the range of a source row.
     pub(crate) fn by_old(number: usize, old: &[u8], place: &[u8]) -> Pair {
         let new = place.get(of_old(number, old).len()..).unwrap_or_default();
         Pair {
@@ -43,7 +43,7 @@ impl Pair {
         }
     }
 
-    /// What a new row came of.
+    /// Decodes a link from a key in the range of a target row.
     pub(crate) fn by_new(to: TableId, new: &[u8], place: &[u8]) -> Pair {
         let behind = place.get(of_new(to, new).len()..).unwrap_or_default();
         let (number, old) = behind.split_first().unwrap_or((&0, &[]));
@@ -55,17 +55,17 @@ impl Pair {
     }
 }
 
-/// Where all stand that came of a row of before.
+/// Returns the key range of all links from a source row.
 pub(crate) fn of_old_row(number: usize, old: &[u8]) -> Range<Vec<u8>> {
     all_behind(of_old(number, old))
 }
 
-/// Where all stand that a new row came of.
+/// Returns the key range of all links to a target row.
 pub(crate) fn of_new_row(to: TableId, new: &[u8]) -> Range<Vec<u8>> {
     all_behind(of_new(to, new))
 }
 
-/// Where it stands that a row cannot be moved.
+/// Returns the key that marks a row as impossible to move.
 pub(crate) fn failed(number: usize, key: &[u8]) -> Vec<u8> {
     [&[FAILED, number_of(number)], key].concat()
 }
@@ -83,12 +83,12 @@ fn of_new(to: TableId, new: &[u8]) -> Vec<u8> {
     [&[BY_NEW], &to.0.to_be_bytes()[..], &length(new), new].concat()
 }
 
-/// There are [`crate::limits::MOVES_MAX`] at most.
+/// A move's number fits in a byte, because there are at most [`crate::limits::MOVES_MAX`] moves.
 fn number_of(number: usize) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX)
 }
 
-/// So that no key is taken for the beginning of another.
+/// Returns the length prefix of a key, which prevents one key from matching the start of another.
 fn length(key: &[u8]) -> [u8; 2] {
     u16::try_from(key.len()).unwrap_or(u16::MAX).to_be_bytes()
 }

@@ -1,9 +1,9 @@
-//! Moves: rows of a version's tables that come from tables of the version before it.
+//! Moves, which populate a version's tables from the tables of the previous version.
 //!
-//! A version declares them ([`spec`]). Each table that they lead to is a new one, whatever its name, and is filled with the rows that are
-//! there before the version takes over (`filling.rs`). What the version in force writes meanwhile is carried over within the same command
-//! ([`crate::apply`]). From the switch on it is carried back from the new tables, until there is no way back any more; then the tables that
-//! the rows came from are emptied.
+//! A version declares its moves ([`spec`]). Each target is a new table, even if it reuses a name, and is backfilled
+//! before the switch (`backfill.rs`). Meanwhile, each command of the active version also copies its writes to the
+//! targets ([`crate::apply`]). After the switch, writes are copied from the targets back to the sources until the
+//! change is finalized. The source tables are then emptied.
 
 mod fields;
 mod filling;
@@ -26,34 +26,33 @@ pub use filling::{FillTable, MoveAhead, next_move};
 pub use spec::{Direction, MoveProgram, TableMove};
 pub(crate) use spec::{check, check_due, planned};
 
-/// What is known of the moves of an application's tables.
+/// The state of an application's moves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Moves {
-    /// Those of the change that is under way.
+    /// The moves of the running change.
     pub running: Option<Moving>,
-    /// The first version that has a table, where an earlier one had another under its name.
+    /// For each table name that a move has reassigned, the first version in which it refers to the current table.
     pub first: BTreeMap<String, Version>,
 }
 record!(Moves { running, first });
 
-/// The moves that a change brings.
+/// The moves of one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moving {
-    /// The change.
     pub change: ChangeId,
-    /// Its version.
+    /// The change's new version.
     pub to: Version,
     /// Each move, in the order in which the version declares them.
     pub moves: Vec<StoredMove>,
-    /// What holds which row came from which, for those moves that have other keys (`links.rs`).
+    /// The table that records the source of each target row, for moves that change keys (`links.rs`).
     pub links: TableId,
-    /// Whether the version answers, and what it writes is carried back.
+    /// Whether the new version is active, so that its writes are copied back to the source tables.
     pub switched: bool,
     /// Before the switch, whether rows that cannot be moved are left out. After it, whether a revert may restore partial rows.
     pub approved: bool,
-    /// Whether the filling waits for an operator.
+    /// Whether an operator has paused the backfill.
     pub paused: bool,
-    /// Rows a second that the leader moves, at most.
+    /// The maximum backfill rate, in rows per second.
     pub rate: u64,
 }
 record!(Moving {
@@ -67,36 +66,37 @@ record!(Moving {
     rate
 });
 
-/// A move as it lies in the state.
+/// The replicated state of a move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredMove {
-    /// What it is.
+    /// The move's declaration.
     pub spec: TableMove,
-    /// The table that the rows come from.
+    /// The source table.
     pub from: TableId,
-    /// The shape in which the version before reads them.
+    /// The shape in which the previous version reads the source rows.
     pub from_shape: Shape,
-    /// The table that they move to.
+    /// The target table.
     pub to: TableId,
-    /// The shape in which they lie there.
+    /// The shape of the target rows.
     pub to_shape: Shape,
-    /// Whether the version's `migrate` brings them from one into the other, and back: programs see both sides in the later one.
+    /// Whether the new version's `migrate` converts between the two shapes. If so, the move's programs see both sides
+    /// in the newer shape.
     pub is_converted: bool,
-    /// Whether two rows may want the same place, so that it is noted which has it.
+    /// Whether two rows can map to the same target key, so that the owner of each key must be recorded.
     pub is_linked: bool,
-    /// All rows up to this key were moved, beside those written since it began.
+    /// The backfill cursor. All rows up to this key have been moved, as have all rows written since the backfill began.
     pub reached: Bytes,
-    /// So many were.
+    /// The number of rows that the backfill has scanned.
     pub looked: u64,
-    /// Log time at which it was begun.
+    /// The log time at which the backfill began.
     pub since: TimeMs,
-    /// Log time at which all rows were.
+    /// The log time at which the backfill completed.
     pub done: Option<TimeMs>,
-    /// Rows that want a place that another one has.
+    /// The number of rows whose target key is owned by another row.
     pub clashes: u64,
-    /// Before the switch, rows that cannot be moved. After it, rows that lack this part.
+    /// Before the switch, the number of rows that cannot be moved. After it, the number of rows that lack this part.
     pub failed: u64,
-    /// Some of both.
+    /// Examples of conflicting and failed rows.
     pub samples: Vec<Unfit>,
 }
 record!(StoredMove {
@@ -125,7 +125,7 @@ pub(crate) struct Side<'m> {
 }
 
 impl StoredMove {
-    /// Where rows come from and where they are carried to, there or back.
+    /// Returns the source and the target of the move. They are swapped if `back` is set.
     pub(crate) fn sides(&self, back: bool) -> (Side<'_>, Side<'_>) {
         let from = Side {
             name: &self.spec.from,
@@ -140,7 +140,7 @@ impl StoredMove {
         if back { (to, from) } else { (from, to) }
     }
 
-    /// What is made of them.
+    /// Returns the programs for the forward direction, or for the reverse direction if `back` is set.
     pub(crate) fn direction(&self, back: bool) -> &Direction {
         if back { &self.spec.back } else { &self.spec.there }
     }
@@ -151,28 +151,28 @@ impl StoredMove {
 }
 
 impl Moving {
-    /// Whether rows of a table are carried on, there or back.
+    /// Returns whether `table` is the source of any move in the given direction.
     pub(crate) fn is_source(&self, table: TableId, back: bool) -> bool {
         self.moves.iter().any(|one| one.sides(back).0.id == table)
     }
 
-    /// What the version before calls a table that rows come from.
+    /// Returns the previous version's name for a source table.
     pub(crate) fn name_before(&self, table: TableId) -> Option<&str> {
         let one = self.moves.iter().find(|one| one.from == table)?;
         Some(&one.spec.from)
     }
 
-    /// The table that a name will stand for.
+    /// Returns the table that `name` will refer to after the switch.
     fn target(&self, name: &str) -> Option<TableId> {
         self.moves.iter().find(|one| one.spec.to == name).map(|one| one.to)
     }
 
-    /// Whether that is one of the tables that rows move to.
+    /// Returns whether `table` is the target of any move.
     pub(crate) fn is_target(&self, table: TableId) -> bool {
         self.moves.iter().any(|one| one.to == table)
     }
 
-    /// A field of a row that no move from its table takes along, there or back.
+    /// Returns a field of `document` that no move from its table copies in the given direction.
     pub(crate) fn left_behind(
         &self,
         (number, back): (usize, bool),
@@ -198,7 +198,7 @@ impl Moving {
         Ok(json::first_name(&rest))
     }
 
-    /// Whether two rows of these moves may not have the same place.
+    /// Returns whether rows of the two moves conflict if they have the same target key.
     pub(crate) fn clash(&self, one: usize, other: usize) -> bool {
         let whole = |number: usize| Some(self.moves.get(number)?).filter(|one| one.spec.is_whole());
         let both = whole(one).zip(whole(other));
@@ -207,13 +207,13 @@ impl Moving {
 }
 
 impl Catalog {
-    /// The moves that a change of that application brings, or may go back on.
+    /// Returns the moves of an application's running change, before its switch or while it can be reverted.
     #[must_use]
     pub fn moving(&self, application: &str) -> Option<&Moving> {
         self.moves.get(application)?.running.as_ref()
     }
 
-    /// The table that a name stands for in a version that answers, may answer again, or is to come.
+    /// Resolves a table name for the active version, the version that a revert would restore, or the upcoming version.
     pub(crate) fn table_of(&self, application: &str, version: Version, table: &str) -> Option<TableId> {
         let running = self.running_change(application);
         let other = running.and_then(|(_, change, upgrade)| match change.stage {
@@ -225,22 +225,23 @@ impl Catalog {
         other.or_else(now).or_else(|| self.kept_table(application, table))
     }
 
-    /// The table that rows move to, if a version that is about to take over has them moved there.
+    /// Returns the target table of that name, if the upcoming version moves rows into it.
     pub(crate) fn moved_to(&self, application: &str, table: &str) -> Option<TableId> {
         self.moving(application)
             .filter(|moving| !moving.switched)?
             .target(table)
     }
 
-    /// Whether a version had another table under a name than there is now.
+    /// Returns whether the name `table` referred to a different table in `version` than it does now.
     pub(crate) fn had_other(&self, application: &str, version: Version, table: &str) -> bool {
         let first = self.moves.get(application).and_then(|moves| moves.first.get(table));
         first.is_some_and(|first| version < *first)
     }
 }
 
-/// Brings the moves of an application in line with its change: begun as soon as every voter is ready, turned around by the switch, and at
-/// an end with the change, when either the tables are emptied that the rows came from, or those that they were to move to.
+/// Reconciles an application's moves with the stage of its change. Moves begin when every voter is ready, reverse
+/// direction at the switch, and end with the change. At the end, the source tables are emptied if the change was
+/// finalized, and the target tables otherwise.
 pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     let running = catalog.running_change(name);
     let running = running.map(|(id, change, upgrade)| (id, change.stage, upgrade.from, upgrade.to));
@@ -258,7 +259,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     }
 }
 
-/// The moves that a change from one version to another takes.
+/// Returns the declared moves that apply to an upgrade from version `from`.
 pub(crate) fn due<'c>(catalog: &'c Catalog, name: &str, from: Version, moves: &'c [TableMove]) -> Vec<&'c TableMove> {
     let before = catalog
         .applications
@@ -329,13 +330,13 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, (change, from, to): (C
     catalog.moves.entry(name.to_owned()).or_default().running = Some(moving);
 }
 
-/// Whether a version's `migrate` knows another shape of a table beside its own.
+/// Returns whether a version's `migrate` converts between `shape` and the version's own, different shape of `table`.
 fn is_converted(versions: &BTreeMap<Version, ApplicationVersion>, version: Version, table: &str, shape: Shape) -> bool {
     let table = versions.get(&version).and_then(|version| version.manifest.table(table));
     table.is_some_and(|table| table.shape != shape && table.converts.contains(&shape))
 }
 
-/// The new version answers, or not yet.
+/// Sets the direction of the moves according to whether the new version is active.
 fn turn(catalog: &mut Catalog, name: &str, switched: bool) {
     let tracks_partial_rows = catalog.has(Feature::PartialRows);
     let moves = catalog.moves.get_mut(name);
@@ -348,7 +349,7 @@ fn turn(catalog: &mut Catalog, name: &str, switched: bool) {
     moving.switched = switched;
     moving.approved &= !tracks_partial_rows;
     for one in &mut moving.moves {
-        // What was left out by a decision counts no longer.
+        // Rows that an operator approved leaving out no longer count as violations.
         (one.clashes, one.failed) = (0, 0);
         one.samples.clear();
     }

@@ -1,4 +1,4 @@
-//! What a version says of the rows that it takes over.
+//! The declaration and validation of moves.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,18 @@ use crate::{Catalog, Decision, Manifest, PlanApplication, Safeguards, Version, l
 use super::due;
 use crate::refusal::refused;
 
-/// Rows of a table that come from one of the version before.
+/// A declaration that a table's rows come from a table of the previous version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableMove {
-    /// The table of the version before.
+    /// The source table, in the previous version.
     pub from: String,
-    /// The version's own table.
+    /// The target table, in the declaring version.
     pub to: String,
-    /// The first version that has it so: a change from that one, or a later one, moves nothing.
+    /// The first version with the new layout. An upgrade from this version or a later one skips the move.
     pub since: Version,
-    /// What becomes of a row there.
+    /// The transformation from source rows to target rows.
     pub there: Direction,
-    /// And what of one that is carried back.
+    /// The transformation from target rows back to source rows.
     pub back: Direction,
 }
 record!(TableMove {
@@ -30,40 +30,36 @@ record!(TableMove {
     back
 });
 
-/// What one direction of a move makes of a row.
+/// The transformation of a row in one direction of a move.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Direction {
-    /// Its key there; none: its own.
+    /// The program that computes the new key. `None` leaves the key unchanged.
     pub key: Option<MoveProgram>,
-    /// Its document there; none: as it is.
+    /// The program that computes the new document. `None` leaves the document unchanged.
     pub document: Option<MoveProgram>,
 }
 record!(Direction { key, document });
 
-/// What makes a key or a document of a row.
+/// A program that computes the key or the document of a moved row.
 ///
-/// An object with the row's `key` and `document` goes into a program or a query, and, for a document, the one that lies there as `target`;
-/// what is not there is null, and null comes out where nothing is to be.
+/// The input of a jq program or a query is an object with the row's `key` and `document`. When it computes a document,
+/// the input also has the existing destination document as `target`. Missing values are null, and a null result means
+/// that there is no destination row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MoveProgram {
-    /// A program in jq.
-    Jq {
-        /// Its text.
-        text: String,
-    },
-    /// A query of the version.
-    Query {
-        /// Its name.
-        name: String,
-    },
-    /// These fields of the document (JSON pointers) in the one that lies there; without any of them there is none.
+    /// A jq program.
+    Jq { text: String },
+    /// A query of the declaring version.
+    Query { name: String },
+    /// Copies these fields into the destination document. If the result has none of them, there is no destination
+    /// document.
     Pick {
-        /// Which.
+        /// JSON pointers to the fields.
         fields: Vec<String>,
     },
-    /// The document, but these fields as they lie there.
+    /// Copies the whole document, except that these fields retain their values in the destination document.
     Keep {
-        /// Which.
+        /// JSON pointers to the fields.
         fields: Vec<String>,
     },
 }
@@ -81,13 +77,13 @@ impl Direction {
 }
 
 impl TableMove {
-    /// Whether rows move as they are.
+    /// Returns whether documents are moved unchanged.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.there.document.is_none()
     }
 
-    /// Every program in jq, with what it does, for people.
+    /// Returns every jq program of the move, with a human-readable description of its purpose.
     pub(crate) fn programs(&self) -> impl Iterator<Item = (String, &str)> {
         let ways = [("there", &self.there), ("back", &self.back)];
         ways.into_iter().flat_map(|(way, direction)| {
@@ -105,10 +101,10 @@ fn jq(program: &Option<MoveProgram>) -> Option<&str> {
     }
 }
 
-/// Checks the moves that a version declares.
+/// Validates the moves that a version declares.
 ///
 /// # Errors
-/// The first thing that is wrong, with what to do.
+/// Returns the first problem found, with advice on how to fix it.
 pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Error> {
     if moves.len() > limits::MOVES_MAX {
         let most = limits::MOVES_MAX;
@@ -157,9 +153,9 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
     Ok(())
 }
 
-/// What is wrong with fields that move, if anything is.
+/// Validates the field pointers of a move, and returns the first problem found.
 fn check_fields(fields: &[String]) -> Option<String> {
-    // Each has one spelling then, and none is told from another that is the same.
+    // With valid escapes, each pointer has only one spelling, so pointers can be compared as strings.
     let is_sound = |field: &str| field.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
     let is_pointer =
         |field: &&String| field.starts_with('/') && field.len() <= limits::POINTER_BYTES_MAX && is_sound(field);
@@ -184,7 +180,7 @@ fn check_fields(fields: &[String]) -> Option<String> {
 }
 
 impl TableMove {
-    /// What is missing for the way back, if anything is.
+    /// Returns a description of what the move lacks to be reversible, or `None` if it is reversible.
     fn one_way(&self, due: &[&TableMove]) -> Option<&'static str> {
         let others = due.iter().filter(|other| other.to == self.to);
         if !self.is_whole() && self.back.document.is_none() {
@@ -200,7 +196,8 @@ impl TableMove {
     }
 }
 
-/// What is wrong where rows move into a table of another shape, unless a program makes them.
+/// Returns an error message if the source and target shapes differ, and neither a program nor `migrate` converts
+/// between them.
 fn other_shape(one: &TableMove, before: &Manifest, manifest: &Manifest) -> Option<String> {
     let (from, to) = before.table(&one.from).zip(manifest.table(&one.to))?;
     let is_made = matches!(
@@ -216,7 +213,8 @@ fn other_shape(one: &TableMove, before: &Manifest, manifest: &Manifest) -> Optio
     })
 }
 
-/// Nothing moves where no version answers: an application that was removed comes back as it was first.
+/// Refuses to install a version with moves over a removed application. Moves require an active version, so the removed
+/// version must be reinstalled first.
 fn check_removed(catalog: &Catalog, name: &str, declared: &[TableMove]) -> Result<(), Decision> {
     let Some(removed) = catalog.removed.get(name) else {
         return Ok(());
@@ -232,7 +230,8 @@ fn check_removed(catalog: &Catalog, name: &str, declared: &[TableMove]) -> Resul
     Err(refused("rows_unmoved", reason))
 }
 
-/// What a plan's moves must be to the version in force: none of its rows is lost unseen, and there is a way back, unless none is wanted.
+/// Validates a plan's moves against the active version. No rows may be lost silently, and every move must be reversible
+/// unless the plan finalizes automatically.
 pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let name = &plan.manifest.application;
     let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
@@ -295,7 +294,7 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
     Ok(())
 }
 
-/// The moves that a plan would bring.
+/// Returns the moves that a plan would perform.
 pub(crate) fn planned<'s>(
     catalog: &'s Catalog,
     plan: &PlanApplication,

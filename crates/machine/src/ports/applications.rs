@@ -9,25 +9,23 @@ pub enum Call<'a> {
     Apply {
         /// The command's name.
         command: &'a str,
-        /// Version of its payload.
+        /// The version of the payload.
         version: u16,
-        /// Its payload.
         payload: &'a [u8],
     },
-    /// Answer a query; the context refuses writes and events.
+    /// Run a query. The context rejects writes and events.
     Query {
         /// The query's name.
         query: &'a str,
-        /// Its payload.
         payload: &'a [u8],
     },
-    /// Bring one document from a shape into another; pure: the context refuses everything.
+    /// Convert one document to another shape. The call must be pure, so the context rejects all host calls.
     Migrate {
         /// The table's name.
         table: &'a str,
-        /// The shape it has.
+        /// The document's current shape.
         from: Shape,
-        /// The shape wanted.
+        /// The requested shape.
         to: Shape,
         /// The row's key.
         key: &'a [u8],
@@ -36,40 +34,40 @@ pub enum Call<'a> {
     },
 }
 
-/// How a call ended, the same on every node.
+/// The outcome of a call. It is the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallOutcome {
     /// A reply, or the migrated document.
     Done(Bytes),
-    /// The application declined, with its reason.
+    /// The application refused the call, and gave this reason.
     Refused(Bytes),
-    /// It trapped.
+    /// The application trapped.
     Trapped(Trap),
 }
 
-/// Why a guest's call ended early.
+/// The reason why a guest's call ended abnormally.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trap {
     /// A panic, `unreachable`, a division by zero, memory out of bounds.
     Guest,
-    /// A panic of which the application said why: its own words, the same on every node.
+    /// A panic with a message from the application. The message is the same on every node.
     Panic(String),
-    /// Fuel used up.
+    /// The guest ran out of fuel.
     Fuel,
-    /// Calls too deep.
+    /// The guest exceeded the call depth limit.
     Depth,
-    /// It asked the host for what it may not.
+    /// The guest made an invalid host call.
     Misuse(Misuse),
-    /// The host failed during a host call: nothing of the application's doing, and never its answer.
+    /// The host failed during a host call. This is not the application's fault, and must never become its reply.
     Stop(Stop),
 }
 
-/// A host call that is refused; the guest ends in a trap.
+/// The error of a host call. It makes the guest trap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Misuse {
-    /// What was wrong, as a failure for the client.
+    /// The call was invalid. The failure is returned to the client.
     Failed(Failure),
-    /// The host failed: the disk, or the engine that was to convert a row.
+    /// The host failed, either in the disk or in the engine that was converting a row.
     Stop(Stop),
 }
 
@@ -79,13 +77,13 @@ impl From<StateError> for Misuse {
     }
 }
 
-/// The call could not be made for reasons of this node alone: never an application's answer.
+/// A node-local reason why a call could not be made. It must never become the application's reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The code is not here (yet): park, and try again.
+    /// The code is not yet available on this node. The node must park and retry.
     #[error("{0}")]
     NotReady(String),
-    /// The engine failed: stop the node.
+    /// The engine failed. The node must stop.
     #[error("the engine that runs applications failed: {0}")]
     Engine(String),
 }
@@ -93,14 +91,14 @@ pub enum CallError {
 /// A key with its document.
 pub type Pair = (Bytes, Bytes);
 
-/// What an application sees of the world during one call.
+/// The host interface that an application uses during one call.
 pub trait Context {
-    /// The document under `key`, in the shape of the version that runs.
+    /// Returns the document under `key`, in the shape of the running version.
     ///
     /// # Errors
     /// See [`Misuse`].
     fn get(&mut self, table: &str, key: &[u8]) -> Result<Option<Bytes>, Misuse>;
-    /// Writes a document in the shape of the version that runs.
+    /// Writes a document in the shape of the running version.
     ///
     /// # Errors
     /// See [`Misuse`].
@@ -110,8 +108,9 @@ pub trait Context {
     /// # Errors
     /// See [`Misuse`].
     fn delete(&mut self, table: &str, key: &[u8]) -> Result<(), Misuse>;
-    /// At most `limit` pairs in order of key, from `start` (included) to `end` (excluded; none: to the end), reversed
-    /// when asked. May give fewer than there are, but never none when there is one.
+    /// Returns at most `limit` pairs in key order, or in descending order if `reverse` is set. `start` is inclusive and
+    /// `end` is exclusive. Without `end`, the range extends to the end of the table. The result may be incomplete, but
+    /// it is empty only if the range is empty.
     ///
     /// # Errors
     /// See [`Misuse`].
@@ -123,25 +122,27 @@ pub trait Context {
         limit: usize,
         reverse: bool,
     ) -> Result<Vec<Pair>, Misuse>;
-    /// Appends an event to a stream, with a key if given.
+    /// Appends an event with an optional key to a stream.
     ///
     /// # Errors
     /// See [`Misuse`].
     fn emit(&mut self, stream: &str, key: Option<&[u8]>, value: &[u8]) -> Result<(), Misuse>;
-    /// The entry's time.
+    /// Returns the entry's log time.
     fn time(&self) -> TimeMs;
-    /// The entry's index.
+    /// Returns the entry's index.
     fn index(&self) -> Index;
-    /// The next of a sequence of random numbers, seeded by the entry's index and the command's place in it.
+    /// Returns the next number of a pseudorandom sequence, which is seeded by the entry's index and the command's
+    /// position in the entry.
     fn random(&mut self) -> u64;
 }
 
 /// Runs the code of applications.
 pub trait Applications {
-    /// Makes a call. Instances are kept from call to call within one entry, apart for `Apply` and `Migrate`.
+    /// Calls the application. Instances are reused between the calls of one entry, but `Apply` and `Migrate` use
+    /// separate instances.
     ///
     /// # Errors
-    /// See [`CallError`]; the context's effects are then void.
+    /// See [`CallError`]. After an error, the effects in `context` must be discarded.
     fn call(
         &mut self,
         manifest: &Manifest,
@@ -150,8 +151,8 @@ pub trait Applications {
         context: &mut dyn Context,
     ) -> Result<CallOutcome, CallError>;
 
-    /// Whether the code can run now. Asked for every application of an entry before the first of its commands is
-    /// applied, so that an entry is never left half done.
+    /// Checks that the code can run now. This is called for every application of an entry before its first command is
+    /// applied, so that an entry is never partially applied.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -160,6 +161,6 @@ pub trait Applications {
         Ok(())
     }
 
-    /// One entry, or one read, is done: no instance lives on.
+    /// Discards all instances. This is called at the end of each entry and each read.
     fn end_entry(&mut self);
 }

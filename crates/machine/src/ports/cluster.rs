@@ -1,14 +1,14 @@
-//! The running cluster as one of its nodes gives it to whoever serves the world: each port by itself, and all together.
+//! The interface that a node provides to the client-facing servers. It combines the individual ports.
 
 use std::future::Future;
 use std::pin::Pin;
 
 use super::{Commands, Copies, Disks, Overview, Passing, Reads, Streams};
 
-/// An answer that is still to come.
+/// A boxed future that resolves to a response.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// All that a node gives. What needs less takes the one port.
+/// All ports of a node. Code that needs only one of them should depend on that trait instead.
 pub trait Cluster: Commands + Passing + Reads + Streams + Overview + Disks + Copies {}
 
 impl<T: Commands + Passing + Reads + Streams + Overview + Disks + Copies> Cluster for T {}

@@ -1,40 +1,40 @@
-//! What comes into the log, and what came of it.
+//! Submitting commands and control entries to the log, and their results.
 
 use super::Pending;
 use crate::codec::{Codec, Error, Reader};
 use crate::{Body, ChangeId, Index, NodeId, Reply, Request, SessionId, record, refusal};
 
-/// Requests that may be brought into the log together, at most.
+/// The maximum number of requests in an atomic batch.
 pub const TOGETHER_COMMANDS_MAX: usize = 1024;
-/// Bytes that several such requests may take in an entry, by [`Request::encoded_bytes_max`]; a single one may take more.
+/// The maximum size of an atomic batch, measured with [`Request::encoded_bytes_max`]. A batch of one request may be
+/// larger.
 pub const TOGETHER_BYTES_MAX: usize = 256 << 10;
 
-/// What came of a control entry.
+/// The result of a control entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Done, at that index.
+    /// The entry was applied.
     Done {
-        /// Of the entry.
+        /// The entry's index.
         index: Index,
     },
     /// A session was opened.
     SessionOpened {
-        /// Its id.
         session: SessionId,
-        /// The entry that opened it.
+        /// The index of the entry that opened the session.
         index: Index,
     },
     /// A change was planned.
     Planned(ChangeId),
     /// A node was registered.
     Registered(NodeId),
-    /// What came of each request of Kafka's clients, in order.
+    /// The result of each Kafka request, in order.
     Answered(Vec<crate::kafka::Answer>),
-    /// Refused: nothing was changed; the reason is the same on every node.
+    /// The entry was refused and had no effect. The reason is the same on every node.
     Refused {
-        /// A stable name of the reason.
+        /// A stable error code.
         code: &'static str,
-        /// For people: what, why, and what to do.
+        /// A human-readable message that says what failed, why, and what to do.
         reason: String,
     },
 }
@@ -95,22 +95,23 @@ impl Codec for Decision {
     }
 }
 
-/// When a command came how far on the node that led, in microseconds since that node was given it. None: that is not known.
+/// The times at which a command reached each stage on the leader, in microseconds since the leader received it. `None`
+/// means that the time is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StageTimes {
-    /// It was packed into an entry.
+    /// The command was batched into an entry.
     pub packed: Option<u64>,
-    /// That was durable in the node's own log.
+    /// The entry was durable in the leader's log.
     pub appended: Option<u64>,
-    /// It was known to be committed.
+    /// The entry was known to be committed.
     pub committed: Option<u64>,
-    /// Its apply began.
+    /// Apply started.
     pub apply_begun: Option<u64>,
-    /// Its apply ended.
+    /// Apply finished.
     pub applied: Option<u64>,
-    /// The answer was there.
+    /// The reply was available.
     pub answered: u64,
-    /// An earlier request's answer was repeated, whose entry had been there before.
+    /// Whether this was a retry that received the cached reply of an earlier entry.
     pub repeated: bool,
 }
 record!(StageTimes {
@@ -123,75 +124,75 @@ record!(StageTimes {
     repeated
 });
 
-/// A reply, and what its way took.
+/// A reply with the timings of its stages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimedReply {
-    /// The reply.
     pub reply: Reply,
-    /// Its way.
     pub times: StageTimes,
 }
 record!(TimedReply { reply, times });
 
-/// Why a request or control entry has no answer.
+/// The reason why a request or control entry has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// This node does not lead. Nothing was done.
+    /// This node is not the leader. The request was not applied.
     #[error("this node does not lead the cluster")]
     NotLeader {
-        /// Who does, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// It may have been applied, or may still be.
+    /// The request may have been applied, or may still be.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// Too much is waiting. Nothing was done.
+    /// Too many requests are queued. The request was not applied.
     #[error("the node has too much waiting: {0}")]
     Overloaded(String),
-    /// Past a limit. Nothing was done.
+    /// The request exceeds a size limit, and was not applied.
     #[error("{0}")]
     TooLarge(String),
-    /// The disk has no room for it. Nothing was done.
+    /// There is not enough free disk space. The request was not applied.
     #[error("the disk is full: {0}")]
     DiskFull(String),
-    /// The node is stopping or cannot serve. Nothing was done.
+    /// The node is stopping or cannot serve. The request was not applied.
     #[error("the node cannot serve: {0}")]
     Unavailable(String),
 }
 
-/// Brings commands and control entries into the log, at the node that leads.
+/// Submits commands and control entries to the log. Only the leader accepts them.
 pub trait Commands: Send + Sync {
-    /// Brings a request into the log and waits for its reply. Only the leader takes it.
+    /// Submits a request and waits for its reply.
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>>;
-    /// Brings requests into the log together, in one entry or not at all, and waits for their replies, which stand in the
-    /// same order. Only the leader takes them. [`TOGETHER_COMMANDS_MAX`] and [`TOGETHER_BYTES_MAX`] bound them.
+    /// Submits requests atomically, in one entry, and returns their replies in the same order.
+    /// [`TOGETHER_COMMANDS_MAX`] and [`TOGETHER_BYTES_MAX`] limit the batch.
     fn submit_together<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>>;
-    /// Brings requests into the log in their order; the answers stand in the same order. Only the leader takes them, and
-    /// only for as long as it leads without a break: whatever happens, those that are ever applied are the first of
-    /// them, each behind the one before it. So once one is answered with anything but a reply or
-    /// [`SubmitError::OutcomeUnknown`], it was not applied, and none behind it was or will be.
+    /// Submits requests in order, and returns their pending results in the same order. The leader accepts them only
+    /// while its leadership is uninterrupted.
+    ///
+    /// The requests that are applied always form a prefix of the list, and are applied in order. If a result is neither
+    /// a reply nor [`SubmitError::OutcomeUnknown`], that request and all later ones were not applied and never will be.
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>>;
-    /// Brings a control entry into the log and waits for what came of it. Only the leader takes it.
+    /// Proposes a control entry and waits for its result.
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>>;
 }
 
-/// Has the leader do the same for a node that follows it, over the connection that there is between them: from level 2 on
-/// ([`crate::Feature::PassedCommands`]). [`SubmitError::NotLeader`] where it was not taken, and may be in another way.
+/// Forwards submissions from a follower to the leader over their peer connection. This is available from level 2 on
+/// ([`crate::Feature::PassedCommands`]). [`SubmitError::NotLeader`] means that the request was not accepted, so the
+/// caller may try another route.
 pub trait Passing: Send + Sync {
-    /// As [`Commands::submit`].
+    /// Forwards [`Commands::submit`] to `leader`.
     fn submit_to<'a>(&'a self, leader: NodeId, request: &'a Request) -> Pending<'a, Result<Reply, SubmitError>>;
-    /// The same, with what the leader can tell of the way.
+    /// Like [`Passing::submit_to`], but also returns the leader's stage timings.
     fn submit_timed_to<'a>(
         &'a self,
         leader: NodeId,
         request: &'a Request,
     ) -> Pending<'a, Result<TimedReply, SubmitError>>;
-    /// As [`Commands::submit_in_order`]. Answers stay at the leader until somebody waits for them.
+    /// Forwards [`Commands::submit_in_order`] to `leader`. The leader holds each reply until the caller awaits it.
     fn submit_in_order_to(
         &self,
         leader: NodeId,
         requests: Vec<Request>,
     ) -> Vec<Pending<'_, Result<Reply, SubmitError>>>;
-    /// As [`Commands::propose`].
+    /// Forwards [`Commands::propose`] to `leader`.
     fn propose_to<'a>(&'a self, leader: NodeId, body: &'a Body) -> Pending<'a, Result<Decision, SubmitError>>;
 }

@@ -1,57 +1,53 @@
-//! What a running node gives of itself to be replayed elsewhere.
+//! Copying a running node's snapshots and log, for replay elsewhere.
 
 use bytes::Bytes;
 
 use super::{Pending, ReadError};
 use crate::{ClusterId, Index, NodeId, StateDigest};
 
-/// One copy of a node's snapshot and log, from its beginning to its end: a node gives one at a time.
+/// The id of a session that copies a node's snapshots and log. A node serves one copy at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopyId(pub u64);
 
-/// What there is to copy, all as of the moment when the copy began.
+/// The data that is available for copying, as of the start of the copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyListing {
-    /// The copy.
     pub copy: CopyId,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeId,
-    /// The first entry that its log holds, or will hold.
+    /// The first index of the node's log. If the log is empty, the index of the next entry.
     pub first: Index,
-    /// The last entry that is given: known to be committed, applied here or not yet.
+    /// The last entry of the copy. It is committed, but the node may not have applied it yet.
     pub last: Index,
-    /// What the node has applied.
+    /// The node's applied index.
     pub applied: Index,
-    /// Its digest as of that entry.
+    /// The node's digest as of `applied`.
     pub digest: StateDigest,
-    /// The number of the snapshots' format.
+    /// The format number of the snapshots.
     pub snapshot_format: u32,
-    /// Its snapshots, oldest first.
+    /// The node's snapshots, oldest first.
     pub snapshots: Vec<CopySnapshot>,
 }
 
 /// A snapshot that can be copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CopySnapshot {
-    /// As of which entry.
+    /// The snapshot's index.
     pub index: Index,
-    /// The digest as of then.
+    /// The digest as of `index`.
     pub digest: StateDigest,
-    /// Bytes of its file. The streams' segments are not part of it.
+    /// The size of the snapshot file, which does not include the streams' segments.
     pub bytes: u64,
 }
 
-/// Gives a copy of what this node has to be replayed elsewhere: its snapshots and its log.
+/// Serves a copy of this node's snapshots and log, for replay elsewhere.
 pub trait Copies: Send + Sync {
-    /// Begins a copy of what this node has to be replayed elsewhere: its snapshots and its log. There is one at a time;
-    /// one that is asked for nothing for half a minute has ended.
+    /// Starts a copy. Only one copy can be in progress, and it expires after 30 seconds without a request.
     fn begin_copy(&self) -> Pending<'_, Result<CopyListing, ReadError>>;
-    /// Bytes of a snapshot from `from` on, about a mebibyte; none at its end.
+    /// Reads about 1 MiB of a snapshot, starting at byte `from`. Returns no bytes at the end of the file.
     fn copy_snapshot(&self, copy: CopyId, index: Index, from: u64) -> Pending<'_, Result<Bytes, ReadError>>;
-    /// Entries of the log from `from` on, about a mebibyte of them and at least one, as a page of the log's own frames;
-    /// none behind the copy's last.
+    /// Reads about 1 MiB of log entries, and at least one, starting at `from`. The entries are in the log's own frame
+    /// format. Returns no bytes after the last entry of the copy.
     fn copy_entries(&self, copy: CopyId, from: Index) -> Pending<'_, Result<Bytes, ReadError>>;
     /// Ends a copy, so that another may begin.
     fn end_copy(&self, copy: CopyId);

@@ -1,4 +1,4 @@
-//! What the deterministic half needs of the world, as traits that others implement.
+//! The interfaces of the state machine, as traits that other crates implement.
 
 mod applications;
 mod cluster;

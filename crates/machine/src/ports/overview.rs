@@ -1,35 +1,35 @@
-//! What a node knows of itself and its cluster.
+//! A node's view of itself and its cluster.
 
 use std::sync::Arc;
 
 use super::{Pending, SubmitError};
 use crate::{Catalog, ClusterId, Index, Level, NodeId, Outlook, PlanMembers, StateDigest, Term};
 
-/// What a node is to its cluster.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Leads.
+    /// The node is the leader.
     Leader,
-    /// Votes and follows.
+    /// The node is a voter that follows the leader.
     Follower,
-    /// Seeks votes.
+    /// The node is requesting votes.
     Candidate,
-    /// Follows without a vote.
+    /// The node replicates the log, but does not vote.
     Learner,
 }
 
 /// One member as this node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its id.
     pub node: NodeId,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub voter: bool,
-    /// The last index known to be in its log; only the leader knows.
+    /// The last index that is known to be in the member's log. Only the leader knows it.
     pub matched: Option<Index>,
-    /// About how many bytes of the log it lacks; only the leader knows.
+    /// The approximate number of log bytes that the member lacks. Only the leader knows it.
     pub lacks_bytes: Option<u64>,
-    /// How many milliseconds it will need for them as it goes on; only the leader knows, and only while it comes closer.
+    /// The estimated time for the member to catch up at its current rate. Only the leader knows it, and only while the
+    /// gap is shrinking.
     pub caught_up_in_ms: Option<u64>,
 }
 
@@ -38,15 +38,13 @@ pub struct MemberStatus {
 pub struct Status {
     /// This node.
     pub node: NodeId,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// Its role.
     pub role: Role,
     /// The current term.
     pub term: Term,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// Last index in its log.
+    /// The last index in the node's log.
     pub last: Index,
     /// Last index known to be committed.
     pub committed: Index,
@@ -54,21 +52,21 @@ pub struct Status {
     pub applied: Index,
     /// The digest as of `applied`.
     pub digest: StateDigest,
-    /// Why it takes no commands while it leads, or would take none: its disk has too little room.
+    /// The reason why the node rejects commands, or would reject them as the leader: its disk is low on space.
     pub refuses: Option<String>,
-    /// Milliseconds between its clock and what most voters' clocks show.
+    /// The difference between this node's clock and the clocks of a majority of the voters.
     pub clock_off_ms: u64,
     /// The cluster's level.
     pub level: Level,
     /// Members, by id.
     pub members: Vec<MemberStatus>,
-    /// Why it does not apply, if it is parked.
+    /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
-    /// What it knows to be wrong with the cluster's data, a sentence each.
+    /// The known problems with the cluster's data, as one sentence each.
     pub troubles: Vec<String>,
-    /// Milliseconds by which log time is ahead of what most voters' clocks show.
+    /// The time by which log time is ahead of the clocks of a majority of the voters.
     pub log_ahead_ms: u64,
-    /// Elections that it saw in the last ten minutes.
+    /// The number of elections that the node has observed in the last ten minutes.
     pub elections: u64,
 }
 
@@ -81,9 +79,9 @@ pub struct TimerBacklog {
     pub lag_ms: u64,
 }
 
-/// How things stand, as this node sees them.
+/// The status of the cluster, as this node sees it.
 pub trait Overview: Send + Sync {
-    /// This node and its cluster as it sees them now.
+    /// Returns the current status of this node and its cluster.
     fn status(&self) -> Status;
     /// Returns the backlog in this node's state. The default is for implementations that hold no state.
     fn timer_backlog(&self) -> TimerBacklog {
@@ -92,16 +90,17 @@ pub trait Overview: Send + Sync {
     /// Checks that this node's own state lets it serve requests and that it votes if it is meant to. The error is a reason for an
     /// operator. Does not check that a leader is reachable.
     fn readiness(&self) -> Pending<'_, Result<(), String>>;
-    /// Applications, changes and nodes as of this node's applied index.
+    /// Returns the catalog as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;
-    /// How many more members may fail, now and with a plan, as the leader sees them.
+    /// Returns the cluster's fault tolerance as the leader sees it, both now and with `plan`.
     fn outlook(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<Outlook, SubmitError>>;
-    /// Ends when this node's applied index is at least `index` and its catalog shows that, or soon after it stops.
+    /// Waits until this node has applied `index` and its catalog reflects that. Also returns soon after the node stops.
     fn applied(&self, index: Index) -> Pending<'_, ()>;
-    /// Ends when it is decided whether this cluster serves its clients or another one does, or soon after the node stops.
+    /// Waits until it is decided whether this cluster or another one serves the clients. Also returns soon after the
+    /// node stops.
     fn decided(&self) -> Pending<'_, ()>;
-    /// Ends when another cluster serves the clients of this one, or soon after the node stops.
+    /// Waits until another cluster serves this cluster's clients. Also returns soon after the node stops.
     fn handed_over(&self) -> Pending<'_, ()>;
-    /// Ends when a leader is known that is not `other_than`, or soon after the node stops.
+    /// Waits until a leader other than `other_than` is known. Also returns soon after the node stops.
     fn leader_known(&self, other_than: Option<NodeId>) -> Pending<'_, ()>;
 }

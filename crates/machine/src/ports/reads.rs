@@ -1,4 +1,4 @@
-//! Documents, queries, and how fresh they must be.
+//! Reads of documents, queries, and their consistency levels.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Pending;
 use crate::{CarriedRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
 
-/// What a reader wants.
+/// A read request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Read {
     /// One document.
@@ -19,34 +19,33 @@ pub enum Read {
         /// The key.
         key: Bytes,
     },
-    /// Documents in order of key.
+    /// A range of documents in key order.
     Scan {
         /// The application's name.
         application: String,
-        /// The table's name, or that of an index ([`crate::name_of`]): its bounds are JSON objects that say what is wanted, and the
-        /// keys that it gives are places in it ([`crate::row_key`]).
+        /// The name of a table, or of an index ([`crate::name_of`]). For an index, the bounds are JSON objects and the
+        /// returned keys are index positions ([`crate::row_key`]).
         table: String,
-        /// First key, included.
+        /// The inclusive start key.
         start: Bytes,
-        /// Last key, excluded; none: the end of the table.
+        /// The exclusive end key, or `None` for the end of the table.
         end: Option<Bytes>,
-        /// At most so many.
+        /// The maximum number of rows to return.
         limit: usize,
-        /// From the end to the start.
+        /// Whether to scan in descending order.
         reverse: bool,
     },
-    /// Which commands an application's clients have sent.
+    /// The counts of the commands that an application's clients have sent.
     Usage {
         /// The application's name.
         application: String,
     },
-    /// The application's own query.
+    /// A query that runs application code.
     Query {
         /// The application's name.
         application: String,
         /// The query's name.
         query: String,
-        /// Its payload.
         payload: Bytes,
     },
     /// A query that can also read one table that the active version has dropped. Clients cannot request it.
@@ -55,7 +54,6 @@ pub enum Read {
         application: String,
         /// The query's name.
         query: String,
-        /// Its payload.
         payload: Bytes,
         /// The table. If it is not a kept table, this is an ordinary query.
         table: String,
@@ -64,45 +62,44 @@ pub enum Read {
     },
 }
 
-/// How fresh a read must be.
+/// The consistency level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consistency {
-    /// It shows every command acknowledged before it was asked.
+    /// The read reflects every command that was acknowledged before the read began.
     Linearizable,
-    /// It shows what this node has applied.
+    /// The read reflects the entries that this node has applied.
     Stale,
 }
 
-/// What a read found, and as of when.
+/// The result of a read, with the index that it reflects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadAnswer {
-    /// The index it shows.
+    /// The applied index at which the read ran.
     pub index: Index,
-    /// The value.
     pub value: ReadValue,
 }
 
-/// What a read found.
+/// The value that a read returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadValue {
-    /// Of a get.
+    /// The result of a get.
     Document(Option<Bytes>),
-    /// Of a scan: the pairs, and whether there are more.
+    /// The result of a scan.
     Pairs {
-        /// In the order asked for.
+        /// The keys and documents, in the requested order.
         pairs: Vec<(Bytes, Bytes)>,
         /// Whether the scan ended at its limit.
         more: bool,
     },
-    /// Of the commands that were sent: by command and version.
+    /// The command counts, by command and version.
     Usage(Vec<Usage>),
-    /// Of a query: the application's answer.
+    /// The application's reply to a query.
     Answer(Bytes),
-    /// Of a query that the application declined.
+    /// The application's refusal of a query.
     Refused(Bytes),
 }
 
-/// A reason that may have been left out, in brackets.
+/// Formats an optional reason in parentheses.
 fn because(reason: &str) -> String {
     match reason {
         "" => String::new(),
@@ -110,13 +107,13 @@ fn because(reason: &str) -> String {
     }
 }
 
-/// Why a read gave nothing.
+/// The reason why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No application of that name.
+    /// The application does not exist.
     #[error("there is no application {0:?}")]
     UnknownApplication(String),
-    /// An application of that name was taken out of service.
+    /// The application has been removed.
     #[error(
         "application {application:?} was removed by entry {}{}: it answers nothing, and its data is kept until it is purged; \
          install it again (seachange app install), and it answers with that data",
@@ -124,121 +121,101 @@ pub enum ReadError {
         because(&removed.reason)
     )]
     ApplicationRemoved {
-        /// The application.
         application: String,
-        /// When and why.
+        /// The time and reason of the removal.
         removed: Removed,
     },
-    /// The version in force keeps no such table.
+    /// The active version has no such table.
     #[error("application {application:?} keeps no table {table:?}")]
-    UnknownTable {
-        /// The application.
-        application: String,
-        /// The table.
-        table: String,
-    },
+    UnknownTable { application: String, table: String },
     /// The table has no such index.
     #[error(
         "table {table:?} has no index {index:?}: {}",
         if known.is_empty() { "it has none".to_owned() } else { format!("it has {}", known.join(", ")) }
     )]
     UnknownIndex {
-        /// The table.
         table: String,
-        /// The index.
+        /// The requested index.
         index: String,
-        /// Those that it has.
+        /// The names of the table's indexes.
         known: Vec<String>,
     },
-    /// The version in force has no such query.
+    /// The active version has no such query.
     #[error("application {application:?} has no query {query:?}")]
-    UnknownQuery {
-        /// The application.
-        application: String,
-        /// The query.
-        query: String,
-    },
+    UnknownQuery { application: String, query: String },
     /// No such stream.
     #[error("there is no stream {0:?}")]
     UnknownStream(String),
-    /// The stream holds no events.
+    /// The stream is a partition of a plain topic, which holds Kafka records rather than events.
     #[error(
         "{0:?} is no stream of events: a partition of a plain topic is read with a client of Kafka's, such as kcat"
     )]
     Partition(String),
-    /// What lies on this node's disk is not what it should be.
+    /// This node's data on disk is corrupt.
     #[error("this node's data is damaged: {0}")]
     Damaged(String),
-    /// No such snapshot here, or no such file in it.
+    /// This node has no such snapshot, or the snapshot has no such file.
     #[error("{0}")]
     UnknownSnapshot(String),
-    /// Somebody else is copying this node's log.
+    /// Another client is copying this node's log.
     #[error("{0}")]
     CopyUnderWay(String),
-    /// No such copy is under way here: it has ended, or was not asked for anything for too long.
+    /// The copy is not in progress on this node. It has ended or timed out.
     #[error("no such copy is under way at this node")]
     UnknownCopy,
-    /// The entry was let go of.
+    /// The entry has been purged from the log.
     #[error("entry {wanted} is no longer in this node's log, which begins with entry {first}")]
     EntriesPurged {
-        /// Asked for.
+        /// The requested index.
         wanted: Index,
-        /// The first that there is.
+        /// The first index of the log.
         first: Index,
     },
-    /// An event cannot be given in the version asked for.
+    /// An event cannot be downcast to the requested version.
     #[error("event {offset} of stream {stream} cannot be given in version {version}: {why}")]
     EventVersionUnserved {
-        /// The stream.
         stream: String,
-        /// Which one.
+        /// The event's offset.
         offset: Offset,
-        /// Asked for.
+        /// The requested version.
         version: u16,
-        /// Why, and what to do.
+        /// The reason, with advice on what to do.
         why: String,
     },
-    /// Nobody has asked for the changes of the table so far.
+    /// The table's feed is disabled, because no client has requested it yet.
     #[error("the feed of table {table:?} is off: its changes are not kept")]
-    FeedOff {
-        /// The table.
-        table: String,
-    },
-    /// Changes of a table that are kept no longer, or were before its feed was switched on.
+    FeedOff { table: String },
+    /// The requested changes have been trimmed, or precede the start of the feed.
     #[error("changes of table {table:?} since then are gone")]
-    ChangesGone {
-        /// The table.
-        table: String,
-    },
-    /// Events before the stream's start were asked for.
+    ChangesGone { table: String },
+    /// The requested events precede the start of the stream.
     #[error("events of stream {stream:?} before {start} are removed")]
     EventsTrimmed {
-        /// The stream.
         stream: String,
-        /// The first event that is there, or will be.
+        /// The stream's start offset.
         start: Offset,
     },
-    /// The application failed on it.
+    /// The application failed while serving the read.
     #[error("the application failed: {0}")]
     Failed(Failure),
-    /// No leader could confirm that the read is fresh.
+    /// No leader could confirm that the read is linearizable.
     #[error("the read could not be confirmed as fresh: {0}")]
     Unconfirmed(String),
-    /// This node cannot answer now.
+    /// This node cannot serve the read at the moment.
     #[error("this node cannot answer: {0}")]
     Unavailable(String),
 }
 
-/// What clients have at a cluster beside rows and events, read together.
+/// One page of the client state, other than rows and events, that a takeover transfers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Carried {
-    /// In order.
+    /// The rows, in key order.
     pub rows: Vec<CarriedRow>,
-    /// Whether there are more.
+    /// Whether more rows follow.
     pub more: bool,
-    /// Log time.
+    /// The source cluster's log time.
     pub time: TimeMs,
-    /// Clusters whose clients this one serves.
+    /// The clusters whose clients the source cluster serves.
     pub predecessors: BTreeSet<ClusterId>,
 }
 record!(Carried {
@@ -248,14 +225,15 @@ record!(Carried {
     predecessors
 });
 
-/// Reads, at any node.
+/// Reads, which any node can serve.
 pub trait Reads: Send + Sync {
-    /// Reads, at any node.
+    /// Performs a read at the given consistency level.
     fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadAnswer, ReadError>>;
-    /// Sessions, consumers and timers behind a key, as this node has them.
+    /// Returns the next page of this node's sessions, consumers and timers, after the given key.
     fn carried(&self, behind: Bytes) -> Pending<'_, Result<Carried, ReadError>>;
-    /// The index that a read which begins now must show to be linearizable, confirmed by a majority of the voters.
+    /// Returns the index that a read starting now must reflect to be linearizable. A quorum confirms the index.
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>>;
-    /// Ends when this node shows everything that was acknowledged before the call, and gives the index that it shows.
+    /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied
+    /// index.
     fn fresh(&self) -> Pending<'_, Result<Index, ReadError>>;
 }

@@ -1,4 +1,4 @@
-//! Who tries the new version of a change on real commands, if this node is to do so.
+//! The interface for running a change's new version on live commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,57 +9,60 @@ use crate::{
     Stop, TimeMs,
 };
 
-/// Tries new versions beside those in force. Nothing that it finds reaches the state: what it has to say goes into the log as
-/// an entry of its own.
+/// Runs new versions alongside the active ones. Its results never affect the state directly: it reports them in
+/// separate entries.
 pub trait Rehearser {
-    /// A window was opened by the entry at `index`: whatever was open before is closed.
+    /// Starts the window that the entry at `index` opened, and closes any previous window.
     fn open(&mut self, change: ChangeId, index: Index, nodes: &BTreeSet<NodeId>, plan: &RehearsalPlan);
-    /// Whether this node tries the command at that place of the entry, in the window that is open by the log.
+    /// Returns whether this node should rehearse the command at the given position of the entry. `window` is the
+    /// currently open window.
     fn wants(&mut self, change: ChangeId, window: Index, index: Index, place: usize) -> bool;
-    /// What runs the new version, and what converts documents for it: neither is what the machine uses itself.
+    /// Returns the hosts that run the new version and convert its documents. Both are separate from the hosts that
+    /// apply uses.
     fn hosts(&mut self) -> (&mut dyn Applications, &mut dyn Applications);
-    /// A command was tried.
+    /// Records the result of a rehearsed command.
     fn tried(&mut self, trial: Trial<'_>);
-    /// A command could not be tried, through no fault of the new version's: of this window this node has nothing to say. Where
-    /// this program itself failed, it would do so again once the new version answers.
+    /// Records that a command could not be rehearsed, through no fault of the new version. This node then reports no
+    /// results for the window. If the server itself failed, it would fail again once the new version is active.
     fn failed(&mut self, change: ChangeId, stop: &Stop);
-    /// Instances go at the end of each entry.
+    /// Discards all instances. This is called at the end of each entry.
     fn end_entry(&mut self);
 }
 
-/// A command under the version in force and under the new one, from the same state.
+/// The results of running one command under the active version and the new version, from the same state.
 pub struct Trial<'a> {
-    /// The change whose new version was tried.
+    /// The change whose new version is being rehearsed.
     pub change: ChangeId,
-    /// The entry.
+    /// The entry's index.
     pub index: Index,
-    /// The command's place in it.
+    /// The command's position in the entry.
     pub place: usize,
     /// The command's name.
     pub command: &'a str,
-    /// Whether words for people are no part of what nodes compare.
+    /// Whether human-readable messages are excluded from the data that nodes compare.
     pub wordless: bool,
-    /// Under the version in force.
+    /// The result under the active version.
     pub real: End,
-    /// Under the new version; its rows are in the shapes of the one in force.
+    /// The result under the new version. Its rows have been converted to the active version's shapes.
     pub new: End,
-    /// Documents that the new version wrote and that change on the way into the old shape and back.
+    /// The documents that the new version wrote, and that do not survive a round trip through the old shape.
     pub lossy: Vec<Lossy>,
-    /// What the new version says is meant to be otherwise.
+    /// The differences that the new version declares as intended.
     pub declared: &'a [DeclaredDifference],
-    /// What runs the conditions of that.
+    /// The application that evaluates the conditions of the declared differences.
     pub transform: Option<&'a ApplicationVersion>,
 }
 
-/// How a command ended under one version.
+/// The outcome and effects of a command under one version.
 pub struct End {
     /// The reply, the refusal, or the trap.
     pub outcome: Outcome,
-    /// Its events: stream, key, value.
+    /// The emitted events, as stream, key and value.
     pub events: Vec<(String, Option<Bytes>, Bytes)>,
-    /// What it wrote last under each table and key; none: it removed it. Tables that only the new version has are left out.
+    /// The last value written under each table and key, or `None` for a delete. Tables that only the new version has
+    /// are omitted.
     pub rows: BTreeMap<(String, Bytes), Option<Bytes>>,
-    /// Its timers and row expiries. Empty unless both versions applied the command.
+    /// The timers and row expiries. Empty unless both versions applied the command.
     pub schedule: Schedule,
 }
 
@@ -72,14 +75,12 @@ pub struct Schedule {
     pub expiries: BTreeMap<(String, Bytes), Option<TimeMs>>,
 }
 
-/// A document that is another one after the way back.
+/// A document that changes in a round trip through the old shape.
 pub struct Lossy {
-    /// The table.
     pub table: String,
-    /// The key.
     pub key: Bytes,
-    /// As the new version wrote it.
+    /// The document as the new version wrote it.
     pub wrote: Bytes,
-    /// As it would read it again, or why it could not.
+    /// The document after the round trip, or the conversion failure.
     pub reads: Result<Bytes, Failure>,
 }

@@ -1,18 +1,17 @@
-//! Snapshots as files, and a look at everything on a disk.
+//! Snapshot files and disk scrubbing.
 
 use bytes::Bytes;
 
 use super::{Pending, ReadError};
 use crate::{ClusterId, Index, StateDigest};
 
-/// A snapshot of everything as of one index, as files that can be copied off a node.
+/// A snapshot of the whole state at one index, as a list of files that can be downloaded from a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotListing {
-    /// The cluster it is of.
     pub cluster: ClusterId,
-    /// As of which entry.
+    /// The snapshot's index.
     pub index: Index,
-    /// The digest as of then.
+    /// The digest as of `index`.
     pub digest: StateDigest,
     /// The files, the snapshot itself first.
     pub files: Vec<SnapshotFile>,
@@ -21,27 +20,28 @@ pub struct SnapshotListing {
 /// One file of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotFile {
-    /// Its name, with `/` between the parts of a path.
+    /// The file's path, with `/` as the separator.
     pub name: String,
-    /// Its length, bytes.
+    /// The file's size in bytes.
     pub bytes: u64,
 }
 
-/// What a scan of everything that lies on a node's disk found in order.
+/// The result of a successful scrub of a node's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scanned {
-    /// As of which entry.
+    /// The index at which the state was checked.
     pub index: Index,
-    /// How many rows.
+    /// The number of rows that were checked.
     pub rows: u64,
 }
 
-/// What lies on this node's disk, for backups and checks.
+/// Access to this node's files, for backups and integrity checks.
 pub trait Disks: Send + Sync {
-    /// A snapshot at this node that shows every command acknowledged before it was asked for; made now if need be.
+    /// Returns a snapshot on this node that reflects every command that was acknowledged before the call. Creates one
+    /// if necessary.
     fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>>;
-    /// Bytes of a file of a snapshot from `from` on, about a mebibyte; none at its end.
+    /// Reads about 1 MiB of a snapshot's file, starting at byte `from`. Returns no bytes at the end of the file.
     fn snapshot_piece(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<Bytes, ReadError>>;
-    /// Reads everything on this node's disk again and checks it; damage ends the node.
+    /// Rereads and verifies all data on this node's disk. The node stops if it finds corruption.
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>>;
 }

@@ -7,34 +7,33 @@ use crate::{RowHash, Shape, TableId};
 pub struct Row {
     /// The document's shape.
     pub shape: Shape,
-    /// Its bytes.
     pub document: Bytes,
 }
 
-/// Why nothing more can be applied.
+/// A storage error, after which no more entries can be applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    /// What lies there is not what was written.
+    /// The stored data is corrupt.
     #[error("the state could not be read or written: {0}")]
     Damaged(String),
-    /// The disk, or the system over it, failed. What lies there may be as good as ever.
+    /// The disk or the operating system failed. The stored data may be intact.
     #[error("the state could not be read or written: {0}")]
     Failed(String),
 }
 
 /// Rows as of one applied index.
 pub trait StateRead {
-    /// The row under `key`.
+    /// Returns the row under `key`.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails if the state cannot be read.
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError>;
 
-    /// Visits rows in order of key, from `start` (included) to `end` (excluded; none: to the end of the table), or the
-    /// other way round, until `visit` gives false.
+    /// Visits rows in key order, or in descending order if `reverse` is set, until `visit` returns false. `start` is
+    /// inclusive and `end` is exclusive. Without `end`, the range extends to the end of the table.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails if the state cannot be read.
     fn scan(
         &self,
         table: TableId,
@@ -45,17 +44,17 @@ pub trait StateRead {
     ) -> Result<(), StateError>;
 }
 
-/// Rows that one entry may change. What is written is seen by later reads at once, and becomes durable together with
-/// the machine's own rows at the next checkpoint.
+/// The rows that an entry may modify. Writes are immediately visible to later reads, and become durable with the system
+/// rows at the next checkpoint.
 pub trait StateTxn: StateRead {
     /// Writes a row.
     fn put(&mut self, table: TableId, key: &[u8], row: Row);
     /// Removes a row.
     fn delete(&mut self, table: TableId, key: &[u8]);
-    /// Writes a row, whose hash comes with it, or removes it; gives the hash of what was there before.
+    /// Writes a row with its precomputed hash, or deletes the row. Returns the hash of the previous row.
     ///
     /// # Errors
-    /// The disk failed; nothing was written.
+    /// Fails if the previous row cannot be read. In that case, nothing is written.
     fn replace(
         &mut self,
         table: TableId,
@@ -69,9 +68,9 @@ pub trait StateTxn: StateRead {
         }
         Ok(before.map(|before| RowHash::of(table, key, &before)))
     }
-    /// Appends an event to a stream, after all those of earlier entries.
+    /// Appends an event to a stream, after the events of all earlier entries.
     fn emit(&mut self, stream: &str, event: crate::EventView<'_>);
-    /// Appends a producer's record batch to a partition, where its first record gets the offset `base`. Whoever keeps no streams
-    /// has nothing to do.
+    /// Appends a producer's record batch to a partition, with its first record at offset `base`. The default is for
+    /// implementations that store no streams.
     fn emit_batch(&mut self, _stream: &str, _base: crate::Offset, _batch: Bytes) {}
 }

@@ -1,4 +1,4 @@
-//! Events, and who reads them.
+//! Events and their consumers.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,19 +12,18 @@ use crate::{Consumers, Index, Offset, Shape, TimeMs};
 /// A record of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Its dense position.
+    /// The event's position in its stream. Offsets have no gaps.
     pub offset: Offset,
-    /// The time of its entry.
+    /// The log time of the entry that emitted the event.
     pub time: TimeMs,
-    /// Its key, if the application gave one.
+    /// The key, if the application provided one.
     pub key: Option<Bytes>,
-    /// Its value.
     pub value: Bytes,
-    /// The version of its value.
+    /// The version of the value's format.
     pub version: u16,
 }
 
-/// An event whose bytes lie elsewhere.
+/// An event that borrows its key and value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EventView<'a> {
     /// See [`Event::offset`].
@@ -40,7 +39,7 @@ pub struct EventView<'a> {
 }
 
 impl Event {
-    /// The event without its bytes.
+    /// Returns a borrowed view of the event.
     #[must_use]
     #[inline]
     pub fn view(&self) -> EventView<'_> {
@@ -55,7 +54,7 @@ impl Event {
 }
 
 impl EventView<'_> {
-    /// The event as a value of its own.
+    /// Copies the view into an owned event.
     #[must_use]
     pub fn to_event(&self) -> Event {
         Event {
@@ -68,105 +67,103 @@ impl EventView<'_> {
     }
 }
 
-/// Events read together.
+/// A page of events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventPage {
-    /// Events from the offset asked for on; empty at the end of the stream.
+    /// The events, starting at the requested offset. Empty at the end of the stream.
     pub events: Vec<Event>,
-    /// The first event that the stream still holds, or will hold.
+    /// The stream's first retained offset.
     pub start: Offset,
     /// The offset that the next event to be appended will have.
     pub end: Offset,
 }
 
-/// Events as they lie in a stream's files: Kafka's record batches, format v2.
+/// A page of events in their on-disk format, which is Kafka's record batch format v2.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchPage {
-    /// Whole batches, from the event asked for on; empty at the end of the stream.
+    /// Whole batches, starting at the requested event. Empty at the end of the stream.
     pub batches: Bytes,
-    /// The offset behind their last event; the one asked for where there are none.
+    /// The offset after the last returned event, or the requested offset if there are no batches.
     pub next: Offset,
-    /// The first event that the stream still holds, or will hold.
+    /// The stream's first retained offset.
     pub start: Offset,
     /// The offset that the next event to be appended will have.
     pub end: Offset,
 }
 
-/// One stream as a node has it.
+/// The status of a stream on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StreamStatus {
-    /// The first event that is there, or will be.
+    /// The stream's first retained offset.
     pub start: Offset,
     /// The offset that the next event to be appended will have.
     pub end: Offset,
-    /// Bytes of its files.
+    /// The total size of the stream's segment files.
     pub bytes: u64,
-    /// How many files those are.
+    /// The number of segment files.
     pub segments: u64,
 }
 
-/// Changes of a table that are asked for.
+/// A request for a table's changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedChanges {
-    /// The application.
     pub application: String,
-    /// The table.
     pub table: String,
-    /// From where on.
+    /// The position of the first change to return.
     pub from: ChangesFrom,
-    /// The entry that switched the feed on that is meant; none: whichever is on.
+    /// The index of the entry that enabled the expected feed. `None` accepts the currently enabled feed.
     pub since: Option<Index>,
-    /// At most about so many bytes of them (one at least, if there is one).
+    /// The approximate size limit of the response. At least one change is returned if any exists.
     pub bytes_max: usize,
 }
 
-/// Where changes begin.
+/// The start position in a feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangesFrom {
-    /// With those of an entry.
+    /// The first change of this entry.
     Entry(Index),
-    /// With an event of the feed.
+    /// This offset in the feed.
     Offset(Offset),
-    /// With the next one that there will be.
+    /// The next change that occurs.
     End,
 }
 
 /// A change of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableChange {
-    /// Its event in the feed.
+    /// The change's offset in the feed.
     pub offset: Offset,
-    /// The entry.
+    /// The index of the entry that changed the row.
     pub index: Index,
-    /// The command's place in it.
+    /// The command's position in the entry.
     pub place: u64,
-    /// The command.
+    /// The command's name.
     pub command: String,
     /// The entry's time.
     pub time: TimeMs,
     /// The row's key.
     pub key: Bytes,
-    /// Its document since, as it was written; none: it is gone.
+    /// The new document as it was written, or `None` if the row was deleted.
     pub document: Option<Bytes>,
     /// The document's shape.
     pub shape: Shape,
 }
 
-/// Changes read together.
+/// A page of changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ChangePage {
-    /// In the order of the log; empty where there are no more.
+    /// The changes, in log order. Empty at the end of the feed.
     pub changes: Vec<TableChange>,
-    /// The entry that switched the feed on.
+    /// The index of the entry that enabled the feed.
     pub since: Index,
-    /// The offset that its next event will have.
+    /// The offset of the feed's next event.
     pub end: Offset,
 }
 
-/// The streams as this node has them.
+/// Read access to this node's streams.
 pub trait Streams: Send + Sync {
-    /// Events of a stream from `from` on, at most about `bytes_max` of them (one at least, if there is one). Those that were
-    /// emitted in a later version than `version`, where one is given, are brought down into it.
+    /// Reads about `bytes_max` bytes of events, starting at `from`. Returns at least one event if any exists. If
+    /// `version` is given, newer events are downcast to it.
     fn events(
         &self,
         stream: String,
@@ -174,19 +171,19 @@ pub trait Streams: Send + Sync {
         bytes_max: usize,
         version: Option<u16>,
     ) -> Pending<'_, Result<EventPage, ReadError>>;
-    /// The same as they lie in the stream's files, and none at the end of `range` or behind it.
+    /// Reads the events in `range` in their on-disk format. No event at or after the end of `range` is returned.
     fn event_batches(
         &self,
         stream: String,
         range: Range<Offset>,
         bytes_max: usize,
     ) -> Pending<'_, Result<BatchPage, ReadError>>;
-    /// Changes of a table whose feed is on.
+    /// Reads the changes of a table whose feed is enabled.
     fn changes(&self, wanted: WantedChanges) -> Pending<'_, Result<ChangePage, ReadError>>;
-    /// Ends when the stream's end passes `beyond`, or soon after the node stops serving.
+    /// Waits until the stream's end passes `beyond`. Also returns soon after the node stops serving.
     fn events_beyond(&self, stream: String, beyond: Offset) -> Pending<'_, ()>;
-    /// Every stream there is, by name, as this node has it now.
+    /// Returns the current status of every stream on this node, by name.
     fn streams(&self) -> BTreeMap<String, StreamStatus>;
-    /// Named consumers as of this node's applied index.
+    /// Returns the named consumers as of this node's applied index.
     fn consumers(&self) -> Arc<Consumers>;
 }

@@ -1,4 +1,4 @@
-//! What Kafka's clients read at a node, beside what all clients do.
+//! The additional read interface that Kafka clients need.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,25 +9,25 @@ use super::{Pending, ReadError};
 use crate::kafka::{Record, State};
 use crate::{Index, NodeId, Offset, TimeMs};
 
-/// Records as they are kept.
+/// Records in their stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fetched {
-    /// Whole record batches; the first may begin before the offset that was asked for.
+    /// Whole record batches. The first one may start before the requested offset.
     Batches(Bytes),
-    /// Single records, with gaps between their offsets.
+    /// Individual records, whose offsets may have gaps.
     Records(Vec<(Offset, Record)>),
 }
 
-/// Streams as partitions. One that was never written to is empty.
+/// Access to streams as Kafka partitions. A stream that has never been written is empty.
 pub trait Topics: Send + Sync {
-    /// Groups and compacted partitions, and the index as of which they are.
+    /// Returns the state of groups and compacted partitions, and the index that it reflects.
     fn state(&self) -> (Index, State);
-    /// The members that do not answer, as far as this node knows: only the leader does.
+    /// Returns the members that are not responding. Only the leader has this information.
     fn silent(&self) -> BTreeSet<NodeId>;
-    /// Where a stream begins and ends.
+    /// Returns the start and end offsets of a stream.
     fn extent(&self, stream: &str) -> Range<Offset>;
-    /// An offset before which all records are older than `time`.
+    /// Returns an offset before which all records are older than `time`.
     fn near(&self, stream: &str, time: TimeMs) -> Offset;
-    /// About `bytes_max` of records from an offset on; one at least, if there is one.
+    /// Reads about `bytes_max` bytes of records, starting at `from`. Returns at least one record if any exists.
     fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Pending<'_, Result<Fetched, ReadError>>;
 }

@@ -4,25 +4,25 @@ use super::RequestHash;
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{Reply, Sequence};
 
-/// Fewer replies than these keep the memory that more of them needed.
+/// The capacity up to which the buffer is never shrunk.
 const SPARE: usize = 64;
 
-/// A reply that is remembered.
+/// A cached reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Kept {
     pub(super) sequence: Sequence,
     pub(super) reply: Reply,
-    /// Of the request that it answers; none where it was answered at level 1.
+    /// The hash of the request, or `None` if the reply was produced at level 1.
     request: Option<RequestHash>,
 }
 
 impl Kept {
-    /// Whether the request that it answers is known.
+    /// Returns whether the hash of the request is known.
     pub(super) fn has_request(&self) -> bool {
         self.request.is_some()
     }
 
-    /// Whether it is known to answer another request than this one.
+    /// Returns whether the reply is known to belong to a different request.
     pub(super) fn is_of_another(&self, request: Option<RequestHash>) -> bool {
         self.request
             .zip(request)
@@ -30,10 +30,10 @@ impl Kept {
     }
 }
 
-/// The replies of one session that are remembered, in order of sequence, at most one for each.
+/// The cached replies of one session.
 ///
-/// A client asks in order of sequence, or nearly so, and what is forgotten are the lowest: so replies come at one end and
-/// go at the other.
+/// Invariant: the replies are sorted by sequence number, with at most one for each. A deque suits this, because clients
+/// send requests nearly in order and the lowest replies are discarded first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Replies(VecDeque<Kept>);
 
@@ -55,23 +55,23 @@ impl Replies {
         }
     }
 
-    /// The lowest.
+    /// Returns the reply with the lowest sequence number.
     pub(super) fn first(&self) -> Option<&Kept> {
         self.0.front()
     }
 
-    /// Forgets the lowest.
+    /// Discards the reply with the lowest sequence number.
     #[inline]
     pub(super) fn forget_first(&mut self) {
         self.0.pop_front();
-        // A session whose client caught up must not hold for ever what its longest window took.
+        // Release the excess capacity once the client has caught up.
         let (left, room) = (self.0.len(), self.0.capacity());
         if room > SPARE && left < room / 4 {
             self.0.shrink_to(left * 2);
         }
     }
 
-    /// The place of a sequence, or the place where it belongs.
+    /// Returns the position of a sequence number, or else its insertion point.
     fn find(&self, sequence: Sequence) -> Result<usize, usize> {
         match self.0.back() {
             Some(last) if last.sequence >= sequence => self.0.binary_search_by_key(&sequence, |kept| kept.sequence),
@@ -80,8 +80,8 @@ impl Replies {
     }
 }
 
-/// The form of a map from sequence to reply. Hashes of requests follow, where there are any: one for each reply, and behind them
-/// nothing more.
+/// Encoded like a map from sequence number to reply. If any reply has a request hash, one optional hash per reply
+/// follows. The decoder treats any remaining input as those hashes.
 impl Codec for Replies {
     fn encode(&self, out: &mut Vec<u8>) {
         put_varint(self.0.len() as u64, out);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     proptest! {
-        /// `None` forgets the lowest, `Some` gives a reply to a sequence.
+        /// In `steps`, `None` discards the lowest reply, and `Some` inserts a reply for that sequence number.
         #[test]
         fn replies_are_what_a_map_says_and_have_its_bytes(
             steps in proptest::collection::vec(proptest::option::weighted(0.6, 0_u64..200), 0..400),
@@ -155,7 +155,7 @@ mod tests {
             prop_assert_eq!(Replies::from_bytes(&naive.to_bytes()), Ok(replies));
         }
 
-        /// Replies of level 1 and of later ones lie in one session after the level was raised.
+        /// After the level is raised, one session can contain replies both with and without hashes.
         #[test]
         fn hashes_are_read_as_they_were_written(hashes in proptest::collection::vec(any::<Option<u64>>(), 0..40)) {
             let mut replies = Replies::default();

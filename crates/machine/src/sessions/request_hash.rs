@@ -1,9 +1,9 @@
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Tells one request from another under the same session and sequence.
+/// Distinguishes different requests that use the same session and sequence number.
 ///
-/// The number of the payload's version is no part of it: a client that repeats a request may leave to the server what it
-/// left to it before.
+/// The payload's version is not hashed. A client may let the server choose the version, both in the original request
+/// and in a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RequestHash(pub(super) u64);
 
@@ -18,7 +18,7 @@ impl RequestHash {
 mod tests {
     use super::*;
 
-    /// It stands in snapshots: it is the same in every release.
+    /// The hash is stored in snapshots, so it must be the same in every release.
     #[test]
     fn every_part_counts_and_the_number_stays() {
         let hash = RequestHash::of("ledger", "open", b"{}");

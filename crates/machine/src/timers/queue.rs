@@ -76,11 +76,11 @@ pub(crate) fn next_due(state: &dyn StateRead) -> Result<Option<TimeMs>, StateErr
 }
 
 impl Machine {
-    /// Counts up to `limit` timers and row expiries that are due at `now`, starting at `cursor`, which is empty at first. Returns
-    /// the count, and the next cursor if more are due.
+    /// Counts up to `limit` timers and row expiries that are due at `now`, starting at `cursor`, which is empty at
+    /// first. Returns the count, and the next cursor if more are due.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails if the state cannot be read.
     pub fn count_due_timers(
         state: &dyn StateRead,
         now: TimeMs,

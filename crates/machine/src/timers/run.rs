@@ -21,7 +21,7 @@ impl Machine {
         let (owner, key) = (timer.owner.as_str(), &timer.key[..]);
         let (application, ending) = application_of(owner);
         let (by_key, by_time) = (key_of(owner, key), due_key(timer.at, owner, key));
-        // One before it may have called it off, or put it off.
+        // An earlier timer of this entry may have cancelled or rescheduled this one.
         if world.txn.get(TIMER_TABLE, &by_time)?.is_none() {
             return Ok(());
         }
@@ -34,7 +34,7 @@ impl Machine {
         };
         let is_out_of_reach = match ending {
             Some(table) => self.catalog.keeps_rows(application, table),
-            // Another cluster serves it until it has come from there.
+            // The source cluster serves the application until its migration completes.
             None => self.arrives_by(application).is_some(),
         };
         if self.catalog.in_force(application).is_none() || is_out_of_reach {
@@ -66,7 +66,7 @@ impl Machine {
             .map_or(self.position.time, |due| TimeMs(due.0.saturating_sub(1)))
     }
 
-    /// Stores a timer that has been removed again, for a later attempt.
+    /// Stores a dequeued timer again, for a later attempt.
     pub(super) fn postpone(&mut self, timer: &Due, document: &[u8], world: &mut World<'_>) -> Result<(), Stop> {
         let later = TimeMs(self.position.time.0.saturating_add(limits::TIMER_PUT_OFF_MS));
         if let (application, None) = application_of(&timer.owner) {
@@ -76,7 +76,7 @@ impl Machine {
         self.replace(&due_key(later, &timer.owner, &timer.key), Some(Bytes::new()), world)
     }
 
-    /// Runs the command of a timer that has been removed. Stores the timer again if the command fails; a refusal is final.
+    /// Runs the command of a dequeued timer. Stores the timer again if the command fails. A refusal is final.
     fn run_command(
         &mut self,
         at: (Index, usize),
@@ -143,7 +143,7 @@ impl Machine {
         self.emit(&stream, (Some(key), value.as_bytes()), EVENT_VERSION_FIRST, world.txn);
     }
 
-    /// Deletes a row whose time has come, as a command of the application would. Returns whether that failed.
+    /// Deletes an expired row, as a command of the application would. Returns whether the deletion failed.
     fn end_row(
         &mut self,
         (index, place): (Index, usize),

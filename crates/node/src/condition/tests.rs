@@ -5,7 +5,7 @@ use environment::{Entry, File, FileLock};
 
 use super::*;
 
-/// The real disk, with as much room as the test says.
+/// The real disk, with the free space set by the test.
 struct Tight(AtomicU64);
 
 impl Disk for Tight {
@@ -44,7 +44,7 @@ impl Disk for Tight {
     }
 }
 
-/// How a node ends that breaks when its disk had so much room when somebody last looked, and has so much now.
+/// Returns how a node exits after a fatal error, given the free space at the previous check and now.
 fn ending(before: u64, now: u64) -> Option<Ending> {
     let directory = tempfile::tempdir().expect("a directory");
     let disk = Arc::new(Tight(AtomicU64::new(before)));

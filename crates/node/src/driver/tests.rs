@@ -1,4 +1,4 @@
-//! A whole node of one member, looked at from inside.
+//! White-box tests of a single-node cluster.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ async fn start(directory: &Path) -> Node {
         Ok(Arc::new(backend) as Arc<dyn store::state::Backend>)
     };
     let node = Node::start(config, environment, backend, listener).await.unwrap();
-    // Who leads is known a little before its reign has begun.
+    // The leader is known slightly before it can accept requests in its term.
     until(&node.handle, |status| {
         status.level.0 > 0 && status.leader == Some(status.node) && node.handle.group.reign().is_some()
     })
@@ -96,7 +96,7 @@ async fn what_was_taken_in_one_reign_is_not_proposed_in_another() {
     );
     node.shutdown().await;
 
-    // It leads again, but what came in before would now stand behind what came in since.
+    // The node is the leader again, but a request from the earlier term would be ordered after newer requests.
     let node = start(directory.path()).await;
     let second = node.handle.group.reign().unwrap();
     assert!(second > first);
@@ -119,7 +119,7 @@ async fn requests_given_together_come_into_few_entries_in_their_order() {
     entries.dedup();
     assert!(entries.len() < 100, "{} entries", entries.len());
 
-    // Once one is not taken, none behind it is.
+    // After one request is rejected, all later requests are rejected too.
     let mut requests: Vec<Request> = (0..3).map(request).collect();
     requests[1].payload = vec![b' '; machine::limits::COMMAND_BYTES_MAX + 1].into();
     let answers = futures::future::join_all(node.handle.submit_in_order(requests)).await;

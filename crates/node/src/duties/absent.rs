@@ -1,4 +1,4 @@
-//! Voters that the leader has not heard from for so long that changes go on without them.
+//! Detects voters that have been unresponsive for so long that changes proceed without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,12 +8,12 @@ use machine::NodeId;
 
 use crate::raft::MemberView;
 
-/// Since when which voters have been silent, as far as this leader has seen.
+/// For each unresponsive member, the time at which this leader first saw it unresponsive.
 #[derive(Default)]
 pub struct Absent(BTreeMap<NodeId, Moment>);
 
 impl Absent {
-    /// Takes in how the members stand `now`; gives those that have been silent for so long.
+    /// Records the members' status at `now`, and returns the members that have been unresponsive for at least `long`.
     pub fn look(&mut self, members: &[MemberView], me: NodeId, now: Moment, long: Duration) -> BTreeSet<NodeId> {
         let silent = members.iter().filter(|member| member.node != me && !member.alive);
         let before = std::mem::take(&mut self.0);

@@ -1,4 +1,4 @@
-//! Steps of changes that are due, and log time that has to go on for a deadline.
+//! Proposes the due steps of changes, and advances log time when a deadline has passed.
 
 use machine::{Body, ChangeStep, change};
 
@@ -15,7 +15,7 @@ impl Duty for Changes {
     fn next(&mut self, look: &Look<'_>) -> Option<Due> {
         let down = self.absent.look(look.members, look.node, look.now, ABSENT_AFTER);
         let (catalog, time) = (look.catalog(), look.facts.time);
-        // A deadline is one of log time, which stands still where nothing is written.
+        // Deadlines are in log time, which advances only when an entry is written.
         let is_over = |deadline| time < deadline && deadline <= look.log_time;
         if catalog.deadline().is_some_and(is_over) {
             return Some(Due::new(Body::Tick, "letting log time go on past a deadline"));

@@ -1,4 +1,4 @@
-//! The leader compacts topics, and lets producers, groups and tombstones expire.
+//! Compacts topics, and expires producers, consumer groups and tombstones.
 
 use machine::Body;
 use machine::kafka::Cleaning;
@@ -7,7 +7,7 @@ use super::{Due, Duty, Look};
 
 #[derive(Default)]
 pub(super) struct Cleaner {
-    /// The partition whose turn it was last.
+    /// The partition that was compacted most recently, for round-robin scheduling.
     last: String,
 }
 
@@ -20,7 +20,7 @@ impl Duty for Cleaner {
         Some(Due::new(Body::CleanTopics(step), "cleaning topics"))
     }
 
-    /// Its steps are small, and must keep up with the producers.
+    /// Cleaning steps are small, and must keep up with the producers.
     fn entries_max(&self) -> usize {
         16
     }

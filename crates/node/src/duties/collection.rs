@@ -1,5 +1,5 @@
-//! The leader lets versions go that nobody can call any more, and deletes modules that nothing needs: theirs, those of changes that
-//! were given up, and those that were sent and never planned with.
+//! Garbage collection. The leader retires versions that can no longer be called, and deletes unused modules: those of
+//! retired versions and aborted changes, and those that were uploaded but never used in a plan.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::limits::COLLECTION_INTERVAL;
 #[derive(Default)]
 pub(super) struct Collection {
     due: Moment,
-    /// The catalog that has no version to let go.
+    /// The last catalog that had no version to retire, to avoid checking it again.
     settled: Option<Arc<Catalog>>,
 }
 
@@ -27,7 +27,8 @@ impl Duty for Collection {
     }
 }
 
-/// Whether every member has this node's binary: these entries come by themselves, and an older one would stop at them.
+/// Returns whether every member runs the same binary version as the leader. These entries are proposed automatically,
+/// and an older binary would park at them.
 fn is_known_to_all(catalog: &Catalog, leader: NodeId) -> bool {
     let binary = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| node.version());
     let members = catalog.voters.union(&catalog.learners);

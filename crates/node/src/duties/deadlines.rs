@@ -1,4 +1,4 @@
-//! A migration that has not brought all rows in the time that it was given is stopped.
+//! Aborts a migration that has not copied all rows by its deadline.
 
 use machine::{Body, Change, ChangeId, ChangeStep, Migration, Stage, Step, TimeMs};
 

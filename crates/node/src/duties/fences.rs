@@ -1,4 +1,4 @@
-//! A cluster that has stopped for another one serves on where that one has not taken over in time.
+//! Lifts a cluster's fence, so that it resumes serving, if the other cluster has not taken over in time.
 
 use machine::{Body, HandOver, HandoverStep, Serving};
 

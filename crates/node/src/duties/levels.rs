@@ -1,4 +1,4 @@
-//! The level rises by itself some time after the last member has come to know the next one.
+//! Raises the level automatically, some time after the last member starts to support the next level.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ pub(super) struct Levels(Option<(Level, Moment)>);
 impl Duty for Levels {
     fn next(&mut self, look: &Look<'_>) -> Option<Due> {
         let next = next_level(look.catalog(), &BTreeSet::new(), look.facts.time);
-        // Each must be there and say so itself: an older binary may have been put back since a member registered.
+        // Every member must be alive and report the level itself, because it may have been downgraded since it
+        // registered.
         let is_known = |level: Level| {
             let mut others = look.members.iter().filter(|member| member.node != look.node);
             others.all(|member| member.alive && look.levels.get(&member.node) >= Some(&level))

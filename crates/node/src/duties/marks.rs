@@ -1,4 +1,4 @@
-//! Now and then the members compare what they hold, as of a mark in the log.
+//! Periodically proposes a mark, an entry at which the members compare their digests.
 
 use std::time::Duration;
 

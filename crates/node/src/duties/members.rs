@@ -1,4 +1,5 @@
-//! Who votes changes once those that are new have caught up. A node that joins under the name of a voter that is gone takes its place.
+//! Switches to the new voters once they have caught up. A node that joins under the name of a failed voter replaces
+//! that voter.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,7 +32,7 @@ impl Duty for Members {
             return replacement(look, &gone, here).or_else(autopilot);
         };
         let mut new = roster.after.difference(&catalog.voters);
-        // Writes wait for a majority of the new voters too, from the moment when the group begins to change.
+        // Once the Raft configuration starts to change, writes also require a majority of the new voters.
         let present = roster.after.iter().filter(|node| here(node)).count();
         let can = new.all(here) && present * 2 > roster.after.len();
         let is_due = record.stage != Stage::Switched && (can || catalog.cluster.members.beside.way == Way::BeforeData);
@@ -46,7 +47,7 @@ impl Duty for Members {
     }
 }
 
-/// Takes out voters that are dead, where more of the others may fail then.
+/// Plans the removal of dead voters if that increases the number of further failures that the cluster tolerates.
 fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
     let left: BTreeSet<NodeId> = catalog.voters.difference(dead).copied().collect();
     let spare = |voters| may_fail([voters], |node| left.contains(&node));
@@ -67,7 +68,8 @@ fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
     })
 }
 
-/// Whoever came under the name of a member that is gone takes its place. One that died before it could is dropped for the next.
+/// Plans the replacement of a failed member by a node that joined under the same name. A replacement that failed before
+/// it was promoted is removed in favor of the next one.
 fn replacement(look: &Look<'_>, gone: &BTreeSet<NodeId>, here: impl Fn(&NodeId) -> bool) -> Option<Due> {
     let catalog = look.catalog();
     let address = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| &node.peer_address);

@@ -1,7 +1,9 @@
-//! What the leader brings into the log by itself: steps of changes that are due, levels, what nobody needs any more.
+//! Entries that the leader proposes on its own initiative: due steps of changes, level increases and garbage
+//! collection.
 //!
-//! One loop looks, asks each duty in turn what is due, and proposes it. A duty decides from what it is shown and keeps no more than
-//! how long it has seen something. Whoever leads next decides from the same log.
+//! One loop takes a view of the cluster, asks each duty for the next due entry, and proposes it. A duty decides from
+//! that view, and remembers only how long a condition has lasted. The next leader can therefore resume from the same
+//! log.
 
 mod absent;
 mod changes;
@@ -29,21 +31,21 @@ use crate::raft::MemberView;
 
 pub use retention::Retention;
 
-/// What a duty is shown.
+/// The view of the cluster from which a duty decides.
 struct Look<'l> {
-    /// The machine as of its last entry.
+    /// The state machine's state after the last applied entry.
     facts: &'l Facts,
-    /// The members, as this leader hears from them.
+    /// The members, with their status as seen by this leader.
     members: &'l [MemberView],
-    /// Those whose logs have been near the end of this leader's for a while.
+    /// Members whose logs have been nearly caught up with the leader's for some time.
     near: &'l BTreeSet<NodeId>,
-    /// The highest level that each member's binary knows, as it has said itself.
+    /// The highest level that each member reports supporting.
     levels: &'l BTreeMap<NodeId, Level>,
-    /// This node.
+    /// This node's id.
     node: NodeId,
-    /// By this node's clock, for how long something has lasted.
+    /// Local monotonic time, for measuring durations.
     now: Moment,
-    /// What time it is in the log, or would be with the next entry.
+    /// The log time that the next entry would have.
     log_time: TimeMs,
 }
 
@@ -53,10 +55,10 @@ impl Look<'_> {
     }
 }
 
-/// An entry that is due.
+/// An entry that a duty wants to propose.
 struct Due {
     body: Body,
-    /// What it does, for people.
+    /// A description for log messages.
     what: String,
 }
 
@@ -69,12 +71,12 @@ impl Due {
     }
 }
 
-/// Something that the leader sees to.
+/// A recurring responsibility of the leader.
 trait Duty: Send {
-    /// The next entry that is due, if one is. It is asked again after each entry.
+    /// Returns the next entry that is due, if any. It is called again after each proposed entry.
     fn next(&mut self, look: &Look<'_>) -> Option<Due>;
 
-    /// Entries that it may bring before the next duty has its turn.
+    /// Returns the maximum number of entries to propose before moving to the next duty.
     fn entries_max(&self) -> usize {
         1
     }
@@ -135,7 +137,7 @@ async fn propose(hands: &Hands, Due { body, what }: Due, failed: &mut String) {
         Ok(_) => info!(what, "the leader has done what was due"),
         Err(error) => {
             let text = format!("{what}: {error}");
-            // Told once, however often it is tried again.
+            // Log each failure once, regardless of the number of retries.
             if text != *failed {
                 warn!(what, %error, "not done; whoever leads tries again");
                 *failed = text;

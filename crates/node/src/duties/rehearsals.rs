@@ -1,4 +1,4 @@
-//! Windows of rehearsals, one after the other.
+//! Opens consecutive rehearsal windows.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use machine::{Body, ChangeId, Index, OpenWindow, change};
 use super::{Due, Duty, Look};
 use crate::limits::REHEARSAL_WINDOW;
 
-/// The windows that were open at the last look, and since when they are known here.
+/// For each change, the currently open window and the time at which this leader first saw it.
 #[derive(Default)]
 pub(super) struct Rehearsals(BTreeMap<ChangeId, (Index, Moment)>);
 
@@ -27,12 +27,13 @@ impl Duty for Rehearsals {
 }
 
 impl Rehearsals {
-    /// Whether the window before it has been open for long enough.
+    /// Returns whether the previous window has been open long enough for `next` to be opened.
     fn is_due(&mut self, look: &Look<'_>, next: &OpenWindow) -> bool {
         let known = self.0.get(&next.change).filter(|(window, _)| *window == next.after);
         let since = known.map_or(look.now, |(_, since)| *since);
         self.0.insert(next.change, (next.after, since));
-        // This node rehearses, since it did not lead when the window was opened, and clients wait for it.
+        // If this node was assigned the window before it became leader, its rehearsal delays clients, so open the next
+        // window early.
         let rehearses_here = || {
             let window = look.catalog().rehearsals.get(&next.change)?.windows.get(&next.after)?;
             Some(window.nodes.contains(&look.node) && !next.nodes.contains(&look.node))

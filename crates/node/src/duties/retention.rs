@@ -1,6 +1,7 @@
-//! The leader lets go of the oldest events of streams that hold more than is to be kept.
+//! Trims the oldest events from streams that exceed their retention limits.
 //!
-//! It decides by its own files and by log time as it goes on, but what is applied is only the offset in the entry: the same on every node.
+//! The leader decides from its local files and the current log time. The entry contains only the resulting offsets, so
+//! every node applies the same trim.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,16 +19,16 @@ use crate::published::Published;
 /// See [`start_within`].
 const OVERDUE_MS_MIN: u64 = 60_000;
 
-/// What is kept of each stream. Events go by whole segments, and never the one that is being written.
+/// Retention limits for each stream. Events are deleted in whole segments, and the active segment is never deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {
-    /// The oldest segments go as long as so many bytes are left; none: whatever the bytes.
+    /// The oldest segments are deleted as long as at least this many bytes remain. `None` means no size limit.
     pub bytes: Option<u64>,
-    /// Segments go whose last event is older; none: whatever the age.
+    /// A segment is deleted when its last event is older than this. `None` means no age limit.
     pub age: Option<Duration>,
 }
 
-/// Trims streams to what is to be kept of them.
+/// The duty that trims streams to their retention limits.
 pub(super) struct Trims {
     retention: Retention,
     streams: StreamReader,
@@ -54,7 +55,8 @@ impl Duty for Trims {
         }
         self.due = look.now + RETENTION_INTERVAL;
         let (spans, now_ms) = (self.streams.spans(), look.log_time.0);
-        // Read after the spans, so that the append times cover every record in them. `look.facts` may be older.
+        // Read after the spans, so that the append times cover every record in them. The facts in the leader's view may
+        // be older.
         let append_times = self.published.kafka().1.append_times;
         let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
         let mut starts: BTreeMap<String, Offset> = of_events
@@ -108,8 +110,9 @@ fn start_by_segments(extent: &StreamSpan, age_ms: u64, now_ms: u64) -> Option<Of
     Retention { bytes: None, age }.start_of(extent, now_ms)
 }
 
-/// A partition that is written to slowly fills no segment in years, so it also begins later within one. That waits until records are
-/// a tenth too old, since each trim takes a checkpoint. `near` gives an offset before which all records are older than a time.
+/// Returns a new start offset within a segment, because a low-traffic partition may take years to fill one. Each trim
+/// causes a checkpoint, so this waits until records exceed the retention time by a tenth, and by at least
+/// `OVERDUE_MS_MIN`. `near` returns an offset before which all records are older than a time.
 fn start_within(
     topic: &Topic,
     extent: &StreamSpan,
@@ -123,7 +126,7 @@ fn start_within(
 }
 
 impl Retention {
-    /// What the cluster has set comes before this node's flags.
+    /// Returns the effective limits. Cluster settings override this node's flags.
     fn set_for(self, catalog: &Catalog) -> Retention {
         let hours = catalog
             .setting(Setting::StreamRetainHours)
@@ -137,9 +140,9 @@ impl Retention {
         }
     }
 
-    /// Where a stream is to begin, if later than it does.
+    /// Returns a stream's new start offset, if it is later than the current one.
     fn start_of(&self, extent: &StreamSpan, now_ms: u64) -> Option<Offset> {
-        // Those that are trimmed already may be there until the next checkpoint: they do not count.
+        // Skip segments that are already trimmed. Their files can remain until the next checkpoint.
         let trimmed = extent.segments.partition_point(|segment| segment.base <= extent.start);
         let kept = &extent.segments[trimmed.saturating_sub(1)..];
         let mut bytes: u64 = kept.iter().map(|segment| segment.bytes).sum();
@@ -168,7 +171,7 @@ mod tests {
 
     use super::*;
 
-    /// Ten events, 100 bytes and ten seconds a segment.
+    /// Returns a span in which each segment has ten events and 100 bytes, and covers ten seconds.
     fn extent(start: u64, segments: u64) -> StreamSpan {
         let segment = |number: u64| SegmentSpan {
             base: Offset(number * 10),
@@ -221,10 +224,10 @@ mod tests {
 
     #[test]
     fn what_is_trimmed_already_does_not_count() {
-        // Two segments are gone for readers, and their files still there: three are left.
+        // Two segments are trimmed but their files still exist, so three segments count.
         assert_eq!(kept(Some(300), None, &extent(20, 5), 0), None);
         assert_eq!(kept(Some(200), None, &extent(20, 5), 0), Some(30));
-        // Cut by hand in the middle of one: that one is still needed.
+        // After a manual trim in the middle of a segment, that segment still counts.
         assert_eq!(kept(Some(300), None, &extent(25, 5), 0), None);
         assert_eq!(kept(Some(200), None, &extent(25, 5), 0), Some(30));
         assert_eq!(kept(Some(1), None, &extent(50, 5), 0), None);
@@ -312,7 +315,7 @@ mod tests {
     #[test]
     fn a_slow_partition_begins_later_within_its_one_segment_now_and_then() {
         const DAY_MS: u64 = 24 * 3600 * 1000;
-        // A record a day, kept for seven.
+        // One record per day, with a retention of seven days.
         let near = |time: TimeMs| Some(Offset(time.0.div_ceil(DAY_MS)));
         let start = |start, hours: u64| start_within(&Topic::default(), &extent(start, 1), hours * DAY_MS / 24, near);
         assert_eq!(start(0, 6 * 24), None);

@@ -1,4 +1,4 @@
-//! Nodes that look at their stored rows before a switch.
+//! Assigns nodes to verify their stored rows before a switch.
 
 use machine::{Body, change};
 

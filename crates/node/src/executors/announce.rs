@@ -1,4 +1,4 @@
-//! Makes this node known: founds the cluster's log where that is due, and registers name and addresses.
+//! Registers this node's name and addresses. In a new cluster, proposes the genesis entry instead.
 
 use environment::timeout;
 use machine::{Body, Catalog, ClusterId, Genesis, Index, Level, NodeId, RegisterNode};
@@ -26,8 +26,8 @@ pub async fn run(hands: Hands, register: RegisterNode) {
         let catalog = hands.published.catalog();
         let register = registration.as_of(&catalog, hands.node);
         if is_known(&catalog, &hands, &register) {
-            // What this node had applied when it was stopped may be out of date: another binary may have run here since, and have
-            // registered otherwise.
+            // The local state may be stale after a restart. A different binary may have run on this node in the
+            // meantime and changed the registration.
             if hands.cluster.fresh().await.is_ok() {
                 let catalog = hands.published.catalog();
                 if is_known(&catalog, &hands, &registration.as_of(&catalog, hands.node)) {
@@ -40,7 +40,8 @@ pub async fn run(hands: Hands, register: RegisterNode) {
             continue;
         }
         match step(&hands, &catalog, &register).await {
-            // A node that lags behind does not see it yet: saying it again and again would only fill the log.
+            // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
+            // repeats.
             Ok(true) => drop(
                 timeout(
                     &hands.environment,
@@ -61,16 +62,16 @@ pub async fn run(hands: Hands, register: RegisterNode) {
     }
 }
 
-/// How a node registers.
+/// The state from which a node's registration is computed.
 struct Registration {
     register: RegisterNode,
-    /// It holds the level because others do, and for no longer than they.
+    /// Whether this node holds the level only because other nodes do. Such a hold ends when theirs end.
     follows: bool,
 }
 
 impl Registration {
-    /// Whoever comes while others hold the level holds it too: those may go back to an older binary. A hold that this node finds
-    /// of itself stays.
+    /// Returns the registration for the given catalog. A node that joins while others hold the level holds it too,
+    /// because they may still be downgraded. A node's own existing hold is preserved.
     fn as_of(&mut self, catalog: &Catalog, node: NodeId) -> RegisterNode {
         let (own, others): (Vec<_>, Vec<_>) = catalog
             .cluster
@@ -99,7 +100,7 @@ fn is_known(catalog: &Catalog, hands: &Hands, register: &RegisterNode) -> bool {
     })
 }
 
-/// True when something was brought into the log.
+/// Proposes the genesis entry or the registration. Returns true if an entry was proposed.
 async fn step(hands: &Hands, catalog: &Catalog, register: &RegisterNode) -> Result<bool, String> {
     if catalog.cluster.level == Level(0) {
         if !hands.group.is_leader() {
@@ -151,7 +152,7 @@ mod tests {
         }
     }
 
-    /// This node and another one, each as it holds the level or does not.
+    /// Returns a catalog with this node and one other. The arguments specify which of them hold the level.
     fn catalog(own: bool, other: bool) -> Catalog {
         let node = |holds: bool| {
             let register = match holds {

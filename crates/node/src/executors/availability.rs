@@ -13,7 +13,7 @@ use super::Hands;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A cutover that holds requests for longer is stuck. The old cluster lifts its fence well before this.
+/// A cutover that holds requests for longer than this is stuck. The old cluster lifts its fence well before then.
 const CUTOVER_MAX: Duration = Duration::from_secs(30);
 /// Length of the longest chain of successors that is followed.
 const HOPS_MAX: usize = 8;
@@ -25,7 +25,7 @@ enum Finding {
     Served,
     /// Requests are held until a cutover is decided.
     Cutover,
-    /// No cluster serves, for this reason.
+    /// No cluster is serving, for the given reason.
     Unserved(String),
 }
 

@@ -1,5 +1,5 @@
-//! Every node asks the other members for their clocks, so that whoever leads next knows what time it is; and says so where its
-//! own is off. How long the answers take tells how far apart the members are.
+//! Polls the other members' clocks. Every node does this, so that a new leader already knows the time. A node logs a
+//! warning if its own clock is skewed. The round-trip times also measure the latency between members.
 
 use std::time::Duration;
 
@@ -34,20 +34,20 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// How long the answer took. A clock that nobody hears of in time does not count.
+/// Reads a member's clock and returns the round-trip time. A response after the timeout is ignored.
 async fn ask(hands: &Hands, node: NodeId) -> Option<(NodeId, Duration)> {
     let begun = hands.environment.clock.now();
     let caller = hands.group.caller(node);
     let answer = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
     let took = hands.environment.clock.now() - begun;
     let shown = u64::from_bytes(&answer).ok()?;
-    // On the way back it took about half of the whole time.
+    // Assume that the response took half of the round trip.
     let way = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
     hands.clocks.read(node, shown.saturating_add(way));
     Some((node, took))
 }
 
-/// Says once that this node's clock is off, and once that it is right again.
+/// Logs once when this node's clock becomes skewed, and once when it recovers. Returns whether it is skewed.
 fn tell(hands: &Hands, was_off: bool) -> bool {
     let off_ms = hands.clocks.off_ms();
     hands.measures.clock_off_ms.set(off_ms.unsigned_abs());
@@ -64,7 +64,7 @@ fn tell(hands: &Hands, was_off: bool) -> bool {
     is_off
 }
 
-/// Says once that log time is ahead of the clocks, and once that they have caught up.
+/// Logs once when log time gets ahead of the clocks, and once when they catch up. Returns whether it is ahead.
 fn tell_ahead(hands: &Hands, was_ahead: bool) -> bool {
     let ahead_ms = hands.clocks.ahead_ms();
     hands.measures.log_ahead_ms.set(ahead_ms);

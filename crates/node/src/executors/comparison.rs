@@ -1,5 +1,5 @@
-//! Compares the nodes' digests: the leader marks an entry from time to time, each node says what it had there, and one that
-//! differs from a majority stops serving and is rebuilt.
+//! Compares the nodes' digests. The leader periodically proposes a mark, and each node reports its digest at that mark.
+//! A node that differs from the majority stops serving and is rebuilt.
 
 use machine::{Body, Difference, Index, ReportDigest};
 use tracing::warn;
@@ -12,7 +12,7 @@ pub async fn run(hands: Hands) {
         report(&hands).await;
         let facts = hands.published.facts();
         let difference = facts.comparison.difference(hands.node, &facts.catalog.voters);
-        // What was said in an earlier life of this node says nothing of what it holds now.
+        // Ignore a digest that was reported before a restart or rebuild, because it may not describe the current data.
         let now = |difference: &Difference| facts.marked == Some((difference.mark, difference.own));
         if let Some(difference) = difference.filter(now) {
             hands.upkeep.condition().diverged(&format!(
@@ -24,7 +24,7 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Says what this node had at the mark, unless that is what it has said.
+/// Reports this node's digest at the current mark, unless that digest is already recorded.
 async fn report(hands: &Hands) {
     let facts = hands.published.facts();
     let Some((mark, digest)) = facts.marked.filter(|(mark, _)| *mark == facts.comparison.mark) else {

@@ -1,5 +1,6 @@
-//! The leader works on the rows that are there, batch after batch, and never so fast that it shows: it fills the tables and indexes that a
-//! version to come needs, brings rows into the newest shape once there is no way back, and deletes indexes that nobody needs.
+//! Background processing of existing rows, in throttled batches that the leader proposes. It fills the tables and
+//! indexes that an upcoming version needs, converts rows to the newest shape once a revert is no longer possible, and
+//! drops unused indexes.
 
 use std::time::Duration;
 
@@ -9,13 +10,13 @@ use tracing::{info, warn};
 use super::Hands;
 use crate::limits::{CONVERSION_SHARE, CONVERSION_STEP, EXECUTOR_INTERVAL, FILLING_SHARE};
 
-/// The next entry, and how many rows it is for.
+/// The next entry to propose, with its row count and throttling parameters.
 struct Batch {
     body: Body,
     rows: u64,
-    /// Rows a second.
+    /// Rate limit in rows per second.
     rate: u64,
-    /// The time until the next, in times of what this one takes.
+    /// Minimum pause before the next batch, as a multiple of this batch's duration.
     share: u32,
 }
 
@@ -32,7 +33,7 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// What somebody waits for comes first.
+/// Returns the next batch. Work that blocks a change has priority.
 fn next(catalog: &Catalog) -> Option<Batch> {
     move_rows(catalog)
         .or_else(|| fill(catalog))
@@ -40,7 +41,7 @@ fn next(catalog: &Catalog) -> Option<Batch> {
         .or_else(|| drop_index(catalog))
 }
 
-/// As many rows as the pace allows in one step.
+/// Returns the number of rows per batch at the given rate.
 fn in_step(rate: u64) -> u64 {
     let rows = u64::try_from(u128::from(rate) * CONVERSION_STEP.as_millis() / 1000).unwrap_or(u64::MAX);
     rows.clamp(1, limits::CONVERT_ROWS_MAX as u64)
@@ -93,8 +94,8 @@ fn drop_index(catalog: &Catalog) -> Option<Batch> {
     })
 }
 
-/// Proposes a batch; says how long to wait before the next. That is what is left of its time by the pace, and at least so long
-/// that this work takes its share of the time and no more: the more there is to do beside it, the slower it gets.
+/// Proposes a batch, and returns how long to pause before the next one. The pause enforces the rate limit, and also
+/// limits this work's fraction of the elapsed time. The work therefore slows down as the cluster gets busier.
 async fn propose(hands: &Hands, batch: Batch) -> Duration {
     let Batch {
         body,

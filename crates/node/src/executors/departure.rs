@@ -1,4 +1,5 @@
-//! A node that is no member any more ends: the log told it so, or a member that it called.
+//! Stops a node that has been removed from the cluster. The node learns of its removal from the log, or from a member
+//! that it calls.
 
 use machine::Index;
 

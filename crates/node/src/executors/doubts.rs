@@ -1,5 +1,5 @@
-//! Where this cluster has lost entries, or began with a backup, it may have forgotten that another cluster has taken over: those are asked that
-//! may have.
+//! Resolves which cluster serves the clients. A cluster that has lost entries or was restored from a backup may have
+//! forgotten a takeover, so it queries each possible successor.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::limits::TAKEOVER_PAUSE;
 
 pub async fn run(hands: Hands) {
     let mut seen = Index::default();
-    // What each of them was said to keep this one waiting for.
+    // The last logged error for each possible successor.
     let mut told = BTreeMap::new();
     while hands.news(&mut seen).await {
         while !hands.published.changed.is_closed() {
@@ -41,21 +41,22 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Whether that other cluster has taken over from `own`.
+/// The open question of whether cluster `other` has taken over from `own`.
 struct Doubt {
     other: ClusterId,
     own: ClusterId,
-    /// What this cluster is now.
+    /// This cluster's current id, which differs from `own` after a restore.
     now: ClusterId,
-    /// Since when it is asked.
+    /// Index of the entry at which the question arose.
     index: Index,
 }
 
 impl Doubt {
-    /// Asks the other cluster, and has the log say what came of it.
+    /// Queries the other cluster, and records the result in the log.
     async fn settle(&self, hands: &Hands, addresses: &[String]) -> Result<(), String> {
         let (other, there) = (self.other.name(), hands.other_cluster(addresses).await?);
-        // Only a leader that a majority follows answers that: one that was left behind may not know that it has taken over.
+        // Only a leader with a quorum responds to this request. A stale node might not know that its cluster has taken
+        // over.
         let record = there.handover().await.map_err(|error| error.to_string())?;
         if record.cluster != other {
             return Err(format!(
@@ -97,15 +98,15 @@ impl Doubt {
         let serves = |stage| matches!(stage, Stage::Switched | Stage::Finalized);
         let own = self.own.name();
         let mut from_here = all.iter().rev().filter(|one| one.cluster == own && serves(one.stage));
-        // It is forgotten some day.
+        // The record of the change is eventually deleted, so it may be missing.
         Ok(from_here.next().map(|one| ChangeId(one.id)).unwrap_or_default())
     }
 }
 
-/// What the other cluster says.
+/// The other cluster's role, according to its handover record.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// It serves the clients of this one, or has handed them on to a third one.
+    /// The other cluster serves this cluster's clients, or has handed them over to a third cluster.
     Serves,
     ServesNot,
     Undecided,

@@ -1,4 +1,4 @@
-//! Looks how slow this node is.
+//! Periodically measures this node's scheduling delay and log sync time.
 
 use std::time::Duration;
 

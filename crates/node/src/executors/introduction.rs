@@ -1,5 +1,6 @@
-//! Finds the members again where this node does not reach a majority: after all of them came back at other addresses, none knows
-//! where the others are. One that was told whom to join says there where it is, and learns where those are that did the same.
+//! Rediscovers the members when this node cannot reach a majority. If all members restart at new addresses, none of
+//! them knows where the others are. A node with a join address announces itself there, and learns the addresses of the
+//! other nodes that did the same.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,16 +11,16 @@ use super::Hands;
 use crate::peer::frames::{Dismissed, Hello};
 use crate::peer::whereabouts;
 
-/// How often a node that does not reach a majority looks for the members.
+/// Interval between discovery attempts while the node cannot reach a majority.
 const INTRODUCTION_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it finds that so before it looks for the first time.
+/// Number of consecutive checks without a majority before discovery starts.
 const LOOKS_BEFORE: u32 = 3;
 
 pub async fn run(hands: Hands, join: Option<String>) {
     let mut alone = 0;
     while hands.pause(INTRODUCTION_INTERVAL).await {
-        // Not whether a leader is known: after a restart the last one is taken for that until there is another.
-        // Before its first entries the node knows no voters, and only the member that it joined can tell it of its removal.
+        // Do not test for a known leader: after a restart, the last leader is assumed until another is elected. A node
+        // with no entries knows no voters, and only the member that it joined can tell it that it was removed.
         let is_connected = !hands.published.catalog().voters.is_empty() && hands.clocks.sees_majority();
         alone = if is_connected { 0 } else { alone + 1 };
         if alone > LOOKS_BEFORE {
@@ -28,7 +29,7 @@ pub async fn run(hands: Hands, join: Option<String>) {
     }
 }
 
-/// Says where this node is to all that it finds.
+/// Announces this node's address to every member that it can discover.
 async fn introduce(hands: &Hands, join: Option<&String>) {
     let peers = hands.leader.peers();
     let hello = Hello {

@@ -1,5 +1,5 @@
-//! Who leads. A leader that should not, because it is parked, short of disk, slow, out of clients' reach or about to be stopped, hands
-//! over to a member that can.
+//! Leadership transfer. A leader hands over to a suitable member if it is parked, low on disk space, slow, unreachable
+//! by clients or being drained.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use crate::limits::{PEER_CALL_TIMEOUT, REACH_INTERVAL};
 use crate::peer::frames::Kind;
 use crate::raft::Group;
 
-/// How long a leader may be parked before it hands over: compiling after a restart takes less.
+/// Maximum time that a leader may be parked before it hands over. Compiling modules after a restart takes less time.
 const PARKED_MAX: Duration = Duration::from_secs(1);
-/// A leader that is slow hands over no sooner than so long after it began: where leading itself makes a node slow, each would hand over to
-/// the next.
+/// Minimum time as leader before a handover for slowness. If leading itself makes a node slow, leadership would
+/// otherwise rotate continuously.
 const SLOW_REIGN_MIN: Duration = Duration::from_secs(60);
-/// How long it waits after an attempt before the next.
+/// Delay between handover attempts.
 const HANDOVER_AGAIN: Duration = Duration::from_secs(10);
 
 pub async fn run(hands: Hands) {
@@ -40,7 +40,7 @@ pub async fn run(hands: Hands) {
         });
         reign.parked_since = facts.parked.as_ref().map(|_| reign.parked_since.unwrap_or(now));
         let asked = facts.catalog.cluster.members.asked_to_lead;
-        // What was asked of an earlier leader is done, or was in vain.
+        // Ignore requests from earlier terms, which have already succeeded or failed.
         let is_new = |index| index > reign.answered && hands.log.term_at(index) == hands.group.reign();
         if let Some((index, node)) = asked.filter(|(index, _)| is_new(*index)) {
             reign.answered = index;
@@ -55,7 +55,7 @@ pub async fn run(hands: Hands) {
         let (why, able) = match reign.why_not(&hands, now) {
             Some((why, asked)) => (why, able(&hands, asked).await.0),
             None if reign.is_lonely(&hands, now) => match out_of_reach(&hands).await {
-                // It only asked: a reason that comes now must not wait for that.
+                // This was only a probe, so do not delay a handover for another reason.
                 better if better.is_empty() => continue,
                 better => ("clients do not reach it", better),
             },
@@ -69,26 +69,26 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// The time in which this node leads.
+/// State for one period during which this node is the leader.
 struct Reign {
     began: Moment,
-    /// The last entry that asked a member to lead, and to which this leader has answered.
+    /// Index of the last leadership transfer request that this leader has handled.
     answered: Index,
     parked_since: Option<Moment>,
-    /// When it may next try to hand over.
+    /// Earliest time of the next handover attempt.
     next: Moment,
-    /// How many commands clients had brought here, and when that was looked at.
+    /// The time of the last sample, and the number of commands received directly from clients until then.
     brought: (Moment, u64),
 }
 
 impl Reign {
-    /// With what the others are asked then.
+    /// Returns the reason why this node should not lead, if any, and the condition to send to the candidates.
     fn why_not(&self, hands: &Hands, now: Moment) -> Option<(&'static str, Option<Unfit>)> {
         let parked = self.parked_since.is_some_and(|since| now - since >= PARKED_MAX);
         match () {
             () if parked => Some(("it is parked", None)),
             () if hands.published.catalog().is_drained(hands.node) => Some(("it is about to be stopped", None)),
-            // Nodes of the first release cannot say whether theirs has more.
+            // Nodes of the first release cannot report whether they have more disk space.
             () if !hands.published.catalog().has(Feature::Members) => None,
             () if hands.room.is_short() => Some(("its disk has too little room", None)),
             () if hands.fitness.is_slow() && now - self.began >= SLOW_REIGN_MIN => {
@@ -99,7 +99,8 @@ impl Reign {
         }
     }
 
-    /// Whether no client has brought a command here for a while. There may be none, or none may reach this node.
+    /// Returns whether no client has sent a command directly to this node recently. Either there are no clients, or
+    /// they cannot reach this node.
     fn is_lonely(&mut self, hands: &Hands, now: Moment) -> bool {
         let (at, before) = self.brought;
         if now - at < REACH_INTERVAL {
@@ -110,8 +111,8 @@ impl Reign {
     }
 }
 
-/// Those that could lead and are reached by clients, as far as a node can tell, where most members do not reach the port that this one
-/// has for clients.
+/// If most members cannot connect to this node's client port, returns the candidates whose client ports this node can
+/// reach. Otherwise returns no candidates.
 async fn out_of_reach(hands: &Hands) -> Vec<NodeId> {
     let (able, reached) = able(hands, Some(Unfit::OutOfReach)).await;
     if reached.iter().filter(|reached| !**reached).count() * 2 <= reached.len() {
@@ -127,8 +128,9 @@ async fn out_of_reach(hands: &Hands) -> Vec<NodeId> {
     better
 }
 
-/// Voters that say that they could lead, given why this one had better not, and whether they reach the port that this node has for
-/// clients, where that is why. Nodes of the first release cannot be asked.
+/// Returns the voters that report that they could lead, given this node's reason for handing over. If the reason is
+/// reachability, also returns whether each of them can reach this node's client port. Nodes of the first release cannot
+/// be queried, and are assumed to be able to lead.
 async fn able(hands: &Hands, why: Option<Unfit>) -> (Vec<NodeId>, Vec<bool>) {
     let catalog = hands.published.catalog();
     let members = hands.group.view().members;
@@ -149,19 +151,20 @@ async fn able(hands: &Hands, why: Option<Unfit>) -> (Vec<NodeId>, Vec<bool>) {
     (able, reached)
 }
 
-/// How long a voter may take to begin to lead once asked.
+/// Timeout for a voter to take over after a transfer request.
 const HANDOVER_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// Asks the voters that are alive to lead, the one whose log has come furthest first; true when one has taken over.
+/// Transfers leadership to a live voter, trying the most up-to-date voter first. Returns true if one took over.
 ///
-/// After a handover request, the leader accepts no writes until a new term begins. If no member takes over, the followers' election
-/// timeouts start that term. This node must not call an election: on a slow disk it may not yet know that it was replaced.
+/// After a handover request, the leader accepts no writes until a new term begins. If no member takes over, the
+/// followers' election timeouts start that term. This node must not call an election: on a slow disk it may not yet
+/// know that it was replaced.
 pub async fn hand_over(environment: &Environment, group: &Group, me: NodeId) -> bool {
     let voters: Vec<NodeId> = group.view().members.iter().map(|member| member.node).collect();
     hand_over_to(environment, group, me, &voters).await
 }
 
-/// The same to one of those.
+/// Like [`hand_over`], but considers only the members in `to`.
 pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, to: &[NodeId]) -> bool {
     let view = group.view();
     let mut others: Vec<_> = view

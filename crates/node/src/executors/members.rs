@@ -1,5 +1,5 @@
-//! The leader takes in nodes that have registered: as learners first, as voters once they have caught up. It has the Raft group change
-//! to the voters that were planned.
+//! Keeps the Raft membership in line with the catalog. The leader adds registered nodes as learners, promotes them once
+//! they have caught up, and carries out planned changes of voters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::leadership::hand_over_to;
 use crate::calls::answering;
 use crate::raft::View;
 
-/// How long a change of members may take: it is answered when it is applied.
+/// Timeout for a membership change, which completes when its entry is applied.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn run(hands: Hands) {
@@ -22,7 +22,7 @@ pub async fn run(hands: Hands) {
         let view = hands.group.view();
         let now = hands.environment.clock.now();
         let near = hands.followers.look(&view.members, &hands.log, view.last, now);
-        // A change of members under way goes on by itself; here nobody waits for it for ever.
+        // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
         let taken = timeout(&hands.environment, MEMBERS_TIMEOUT, look(&hands, &view, &near)).await;
         if taken.is_err() {
             warn!("a change of members takes long: looking again");
@@ -33,18 +33,19 @@ pub async fn run(hands: Hands) {
 async fn look(hands: &Hands, view: &View, near: &BTreeSet<NodeId>) {
     let catalog = hands.published.catalog();
     if hands.published.facts().applied < view.members_at {
-        // What the catalog says is of other members than those that the group has: a leader that has just begun has yet to apply
-        // what it lacks.
+        // The catalog does not reflect the current Raft membership yet. A new leader must first apply the missing
+        // entries.
         return;
     }
     if view.joint {
-        // Only one that a former leader left: this one does its changes one after the other, to the end.
+        // This joint configuration was left by a former leader, because this task completes each of its own changes
+        // before starting the next.
         if let Err(error) = hands.group.settle_members().await {
             warn!(%error, "a change of members could not be finished yet");
         }
         return;
     }
-    // One whose node never came, and whose plan was given up.
+    // Remove learners whose node never joined and whose plan was aborted.
     let strangers = view.members.iter().filter(|member| !member.voter);
     let strangers = strangers.filter(|member| !catalog.cluster.nodes.contains_key(&member.node));
     let strangers: BTreeSet<NodeId> = strangers.map(|member| member.node).collect();
@@ -60,7 +61,8 @@ async fn look(hands: &Hands, view: &View, near: &BTreeSet<NodeId>) {
     }
 }
 
-/// Adds whoever has registered, and gives those a vote that are to have one. While others are `planned`, they are who votes next.
+/// Adds a registered node as a learner, or promotes an eligible learner. No learner is promoted while a membership
+/// change is `planned`, because the plan determines the next voters.
 async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned): (&BTreeSet<NodeId>, bool)) {
     for (node, known) in &catalog.cluster.nodes {
         let result = match view.members.iter().find(|member| member.node == *node) {
@@ -85,7 +87,7 @@ async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned):
             Ok(what) => info!(%node, name = known.name, what),
             Err(error) => warn!(%node, %error, "a node could not be taken in yet"),
         }
-        // The membership has changed: look at it afresh before the next one.
+        // The membership may have changed, so reread it before handling the next node.
         return;
     }
 }
@@ -96,19 +98,19 @@ fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
     !replaces && !catalog.member_notes(node).learner
 }
 
-/// Has the group change to the planned members. A leader that has no vote then hands over first.
+/// Changes the Raft configuration to the planned members. A leader that will not be a voter transfers leadership first.
 async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) {
     let (voters, beside) = (&roster.after, &catalog.cluster.members.beside);
     let is_unknown = |node: &&NodeId| !view.members.iter().any(|member| member.node == **node);
     if let Some(node) = voters.iter().find(is_unknown) {
-        // One that is to vote before it has the data may not even follow yet.
+        // A node that becomes a voter before it has the data may not even be a learner yet.
         let address = catalog.cluster.nodes.get(node).map(|known| known.peer_address.as_str());
         if let Err(error) = hands.group.add_learner(*node, address.unwrap_or_default()).await {
             warn!(%node, %error, "a node could not be taken in yet");
         }
         return;
     }
-    // From the first step on writes wait for a majority of them too, and nothing takes that back.
+    // Once the change starts, writes also require a majority of the new voters, and the change cannot be undone.
     if (voters & &answering(&hands.group).await).len() * 2 <= voters.len() {
         return;
     }
@@ -119,7 +121,7 @@ async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) 
     let now = with_vote(true);
     let dropped = &with_vote(false) & &beside.dropped;
     if now == *voters && dropped.is_empty() {
-        // What came of it is applied soon.
+        // Raft has completed the change, and the result will be applied soon.
         return;
     }
     let changed = match () {
@@ -129,12 +131,13 @@ async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) 
             hand_over_to(&hands.environment, &hands.group, hands.node, &staying).await;
             return;
         }
-        // Another may have been given a vote since it was planned.
+        // Check the difference again, because another node may have been promoted since the plan was made.
         () if beside.way == Way::OneStep && now.symmetric_difference(voters).count() == 1 => {
             hands.group.set_voters_at_once(voters).await
         }
-        // Where none of them votes yet, one of theirs takes over in the middle of it and finishes it: would this leader take itself out,
-        // they would elect somebody only once its lease is over.
+        // None of the new voters is a voter yet, so transfer leadership to one of them during the joint configuration
+        // and let it finish the change. If this leader removed itself, the new voters would not hold an election until
+        // its lease expired.
         () if voters.is_disjoint(&now) => {
             let begun = hands.group.begin_voters(voters).await;
             if begun.is_ok() {

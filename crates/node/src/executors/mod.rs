@@ -1,4 +1,4 @@
-//! The hands of each kind of change: they act on what the log says, and what they find goes back into the log.
+//! The node's background tasks. They act on the applied state, and report their results through the log.
 
 mod announce;
 mod availability;
@@ -56,54 +56,54 @@ pub use leadership::hand_over;
 pub use migrations::Lags;
 pub use upkeep::scan_interval;
 
-/// What executors work with.
+/// The dependencies shared by all background tasks.
 #[derive(Clone)]
 pub struct Hands {
-    /// The world.
+    /// Clock, tasks and I/O.
     pub environment: Environment,
-    /// This node.
+    /// This node's id.
     pub node: machine::NodeId,
-    /// The group.
+    /// The Raft group.
     pub group: Group,
-    /// This node as a place to propose at.
+    /// The local interface to the cluster, for proposing entries.
     pub cluster: Arc<dyn Cluster>,
-    /// The way to the leader.
+    /// The RPC client for the leader.
     pub leader: LeaderCalls,
-    /// What the applier shows.
+    /// The applied state.
     pub published: Arc<Published>,
-    /// The tables, for modules.
+    /// The state machine and its tables, from which modules are read.
     pub held: Arc<RwLock<Held>>,
-    /// What this node can run.
+    /// The applications that this node can run.
     pub registry: Registry,
-    /// Snapshots and scans.
+    /// Snapshots and scrubs.
     pub upkeep: Upkeep,
-    /// When they are due.
+    /// The schedule for snapshots and scrubs.
     pub options: UpkeepOptions,
-    /// Bytes of entries applied since the start.
+    /// Total size in bytes of the entries applied since startup.
     pub applied_bytes: Arc<AtomicU64>,
-    /// The log.
+    /// The local log.
     pub log: Log,
-    /// Room on the disk.
+    /// Free disk space.
     pub room: Room,
-    /// What time it is in the log.
+    /// The source of log time.
     pub clocks: Clocks,
-    /// Streams.
+    /// A reader for all streams.
     pub streams: StreamReader,
-    /// What is kept of them.
+    /// Retention limits for streams, from this node's flags.
     pub retention: Retention,
-    /// What is counted and timed.
+    /// The node's metrics.
     pub measures: Arc<Measures>,
-    /// How the members follow.
+    /// Replication progress of the members.
     pub followers: Followers,
-    /// Whether this node is fit to lead.
+    /// Tracks whether this node is fit to lead.
     pub fitness: Fitness,
-    /// How far it is behind other clusters from which rows come.
+    /// Replication lag behind the source clusters of migrations.
     pub lags: Arc<Lags>,
 }
 
 impl Hands {
-    /// Starts all of them. `join`: a member's peer address that this node was told; `standing`: where it stands, and whether it was given
-    /// its name.
+    /// Starts all background tasks. `join` is the configured peer address of a member, if any. `standing` contains this
+    /// node's configured attributes, such as its zone and whether it was named explicitly.
     pub fn start(&self, register: RegisterNode, join: Option<String>, standing: machine::MemberNotes) {
         self.environment
             .spawn("announce", announce::run(self.clone(), register));
@@ -146,12 +146,12 @@ impl Hands {
         self.spawn_leader_task("doubts", doubts::run);
     }
 
-    /// Ends when something may have changed that an executor looks at, or after a while; false when the node stops.
+    /// Waits until the applied state changes or `EXECUTOR_INTERVAL` expires. Returns false if the node is stopping.
     pub async fn news(&self, seen: &mut machine::Index) -> bool {
         self.news_within(EXECUTOR_INTERVAL, seen).await
     }
 
-    /// The same after another while.
+    /// Like [`Hands::news`], but waits for at most the given duration.
     pub async fn news_within(&self, while_max: Duration, seen: &mut machine::Index) -> bool {
         let published = self.published.clone();
         let before = *seen;

@@ -1,4 +1,4 @@
-//! Makes the code of every version ready that this node runs or will run, and reports on changes.
+//! Compiles every version that this node runs or will run, and reports the node's readiness for changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,17 +15,17 @@ use tracing::{info, warn};
 use super::Hands;
 use crate::published::Facts;
 
-/// How long a version that could not be prepared is left alone before the next attempt: it may have been this node's
-/// fault, and gone.
+/// Delay before retrying a version that could not be prepared. The failure may have been local and transient.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// What came of preparing a version, and when it may be tried again.
+/// The result of preparing a version, and the earliest time for a retry.
 struct Prepared {
     readiness: Readiness,
     again: Moment,
 }
 
-/// By the version's code, application and number, what programs its contract has, and what runs them.
+/// Preparation results, keyed by the version's code, application and number, the digest of its contract's programs, and
+/// the version that runs those programs.
 type Found = BTreeMap<Key, Prepared>;
 type Key = (Code, String, u32, Digest, Option<Version>);
 
@@ -74,7 +74,7 @@ fn note(hands: &Hands, version: &ApplicationVersion, key: Key, readiness: Readin
     }
     found.insert(key, Prepared { readiness, again });
     if news {
-        // Whoever is parked for it can go on.
+        // Wake the applier, which may be parked waiting for this version.
         hands.published.changed.set(hands.published.changed.get().next());
     }
 }
@@ -98,7 +98,8 @@ fn contract_of<'c>(catalog: &'c Catalog, version: &ApplicationVersion) -> Option
     catalog.contract(&version.manifest.application, version.manifest.version)
 }
 
-/// Frees the code of versions that are not needed any more: let go, given up before they answered, or gone with their application.
+/// Frees the compiled code of versions that are no longer needed: those that were retired, aborted before they became
+/// active, or removed with their application.
 fn forget(hands: &Hands, found: &mut Found) {
     let is_idle = |catalog: &Catalog, found: &Found| {
         let needed: BTreeSet<&Code> = catalog.needed().map(|version| &version.code).collect();
@@ -108,8 +109,8 @@ fn forget(hands: &Hands, found: &mut Found) {
     if is_idle(&hands.published.catalog(), found).is_empty() {
         return;
     }
-    // What is published is behind what is applied. Nothing is applied meanwhile, so that no entry that looked whether its code is
-    // here finds it gone when it calls it.
+    // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
+    // cannot be freed between an entry's check for it and its call.
     let held = hands.held.read();
     for key in is_idle(held.machine.catalog(), found) {
         let (code, application, number, ..) = &key;
@@ -127,7 +128,7 @@ fn tell(version: &ApplicationVersion, readiness: &Readiness) {
     }
 }
 
-/// Compiles on a thread of its own.
+/// Compiles a version on a worker thread.
 async fn prepare(hands: &Hands, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
     let catalog = catalog.clone();
     let (held, registry, measures) = (hands.held.clone(), hands.registry.clone(), hands.measures.clone());
@@ -155,9 +156,9 @@ async fn prepare(hands: &Hands, catalog: &Arc<Catalog>, version: ApplicationVers
     }
 }
 
-/// Compiles each program of the version's contract, so that none is found to be none by the first command that needs it.
+/// Compiles every program in the version's contract, so that an invalid program is detected before a command needs it.
 fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &Registry) -> Result<(), String> {
-    // What answers already is not tried again.
+    // Only the target version of a running upgrade needs this check.
     let (name, number) = (&version.manifest.application, version.manifest.version);
     let to_come = catalog.running_change(name).map(|(_, _, upgrade)| upgrade.to);
     if to_come != Some(number) {
@@ -178,7 +179,7 @@ fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &
     Ok(())
 }
 
-/// Says in the log what was found, for every change that waits for it and does not know it.
+/// Reports this node's readiness for each running upgrade, unless the log already contains the same report.
 async fn report(hands: &Hands, catalog: &Catalog, found: &Found) {
     for (id, change, upgrade) in catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final()) {
         let version = catalog

@@ -1,4 +1,4 @@
-//! Brings what this node found in a rehearsal into the log.
+//! Reports this node's rehearsal results through the log.
 
 use machine::{Body, Index, Rehearsed};
 use tracing::debug;
@@ -14,7 +14,7 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Brings what this node found into the log, as long as somebody waits for it.
+/// Proposes the results whose windows still exist and have no report from this node.
 async fn say(hands: &Hands, unsaid: &mut Vec<Rehearsed>) {
     let catalog = hands.published.catalog();
     unsaid.retain(|said| {

@@ -1,4 +1,5 @@
-//! Secures this node's connections as the log has it, and says whether it could do with what is planned.
+//! Applies the cluster's TLS settings to this node's connections, and reports whether the node is ready for planned
+//! settings.
 
 use environment::Moment;
 use machine::{Body, ChangeId, Digest, Index, NodeReady, Readiness, Security, Stage};
@@ -21,7 +22,7 @@ pub async fn run(hands: Hands) {
         };
         let is_asked = matches!(change.stage, Stage::Preparing | Stage::Ready);
         let now = hands.environment.clock.now();
-        // Clients come and go: the log need not know of each of them.
+        // Rate-limit the reports, because readiness can change each time a client connects or disconnects.
         let is_early = said.is_some_and(|(last, at)| last == id && now - at < SECURITY_SAID_AGAIN);
         if !is_asked || is_early {
             continue;

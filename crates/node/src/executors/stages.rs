@@ -1,4 +1,4 @@
-//! Tells of each change that has come to another stage, on every node, whoever took the step.
+//! Logs each stage transition of a change. It runs on every node, regardless of which node proposed the step.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a member says of itself beside its name and addresses. Whoever has started again is not about to be stopped any more.
+//! Publishes a member's attributes other than its name and addresses. Also clears its drained flag after a restart.
 
 use environment::timeout;
 use machine::{Body, Feature, Index, MemberNote, MemberNotes, NoteMember};
@@ -7,7 +7,8 @@ use tracing::warn;
 use super::Hands;
 use crate::limits::ANNOUNCE_AGAIN;
 
-/// `own`: its zone, its address for Kafka's clients and whether it was given its name, as it was told.
+/// Runs until the catalog matches `own`, which contains the configured zone, the Kafka address, and whether the node
+/// was named explicitly.
 pub async fn run(hands: Hands, own: MemberNotes) {
     let mut seen = Index::default();
     while hands.news(&mut seen).await {
@@ -15,7 +16,7 @@ pub async fn run(hands: Hands, own: MemberNotes) {
         if !catalog.has(Feature::Members) || !catalog.cluster.nodes.contains_key(&hands.node) {
             continue;
         }
-        // What was applied before the last stop may be out of date.
+        // The local state may be stale after a restart.
         if hands.cluster.fresh().await.is_err() {
             continue;
         }

@@ -1,5 +1,5 @@
-//! Looks whether two processes run as one member, because its data directory was copied: both would vote and acknowledge, and
-//! neither would know what the other has promised.
+//! Detects two processes that run as the same member because its data directory was copied. Both would vote and
+//! acknowledge entries, and neither would know the other's commitments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,9 +10,9 @@ use tracing::{error, info};
 use super::Hands;
 use crate::peer::whereabouts;
 
-/// How often members that are said to be in two places are asked where they are.
+/// Interval between probes of members that have been seen at several addresses.
 const TWINS_INTERVAL: Duration = Duration::from_secs(2);
-/// How often an address may fail to answer as its member before it no longer counts as one.
+/// Number of failed probes after which an address is no longer associated with its member.
 const SILENT_MAX: u32 = 3;
 
 type Silent = BTreeMap<(NodeId, String), u32>;
@@ -33,15 +33,15 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Where processes say that they are which answer as `node`.
+/// Probes `addresses`, and returns the advertised address of each process that identifies itself as `node`.
 async fn look(hands: &Hands, node: NodeId, addresses: BTreeSet<String>, silent: &mut Silent) -> BTreeSet<String> {
-    // As nobody's: members take the end of a leader's connection for a sign that it has gone.
+    // Connect anonymously, because members treat a closed connection from the leader as a sign that it has failed.
     let hello = crate::upkeep::hello(ClusterId(0), NodeId(0));
     let mut found = BTreeSet::new();
     for address in addresses {
         let answer = whereabouts::ask(&hands.environment, &address, &hello).await.ok();
         let answer = answer.filter(|answer| answer.node == node);
-        // One process may be reached at two addresses: what it says itself tells.
+        // One process may be reachable at two addresses, so identify it by the address that it advertises.
         if let Some(here) = answer.and_then(|mut answer| answer.known.remove(&node)) {
             silent.remove(&(node, address));
             found.insert(here);

@@ -1,5 +1,5 @@
-//! What a node does for itself beside its work: snapshots, so that the log can be purged; scans of what lies on disk; and
-//! the notes that must be right when nothing else can be read.
+//! Node-local maintenance tasks: snapshots that allow the log to be purged, scrubs of the data on disk, and the local
+//! metadata that is needed when no other data is readable.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ use crate::snapshots::Trouble;
 use crate::upkeep::STOPPING;
 
 impl Hands {
-    /// Waits a while; false when the node stops.
+    /// Sleeps for the given duration. Returns false if the node is stopping.
     pub(super) async fn pause(&self, pause: std::time::Duration) -> bool {
         timeout(&self.environment, pause, self.published.stop.closed())
             .await
@@ -23,7 +23,8 @@ impl Hands {
     }
 }
 
-/// Makes a snapshot whenever enough was applied since the last one, and lets the log go that it replaces.
+/// Creates a snapshot whenever enough of the log has been applied since the last one, and purges the entries that it
+/// replaces.
 pub async fn make_snapshots(hands: Hands) {
     let keeper = hands.upkeep.keeper();
     // The newest snapshot that Raft knows about.
@@ -52,7 +53,7 @@ pub async fn make_snapshots(hands: Hands) {
                 hands.group.snapshot_made().await;
             }
             Err(error) if error == STOPPING && hands.published.stop.is_closed() => return,
-            // The next attempt comes by itself; what made this one fail was told where it was found.
+            // The next iteration retries. The cause was already reported where it was detected.
             Err(error) => warn!(error, "no snapshot could be made, and the log is kept"),
         }
     }
@@ -80,8 +81,9 @@ fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn
     Some(Index(enough))
 }
 
-/// Bytes of log after which a snapshot is due, where the last one had so many. Behind a large one half of its own size must have
-/// come, so that a node writes at most twice as many bytes of snapshots as of log, however large its state has grown.
+/// Returns the number of log bytes after which the next snapshot is due, given the size of the last snapshot. After a
+/// large snapshot, the interval is at least half of its size. A node therefore writes at most twice as many snapshot
+/// bytes as log bytes, regardless of the size of its state.
 fn log_before_the_next(asked_for: u64, last_bytes: u64) -> u64 {
     match last_bytes {
         0..SNAPSHOT_LARGE_BYTES => asked_for,
@@ -89,14 +91,14 @@ fn log_before_the_next(asked_for: u64, last_bytes: u64) -> u64 {
     }
 }
 
-/// The time between two scans: what the cluster has set, or else what this node's flags say.
+/// Returns the interval between scrubs: the cluster setting if there is one, or otherwise this node's flag.
 pub fn scan_interval(catalog: &Catalog, flag: Duration) -> Duration {
     catalog.setting(Setting::ScanSeconds).map_or(flag, Duration::from_secs)
 }
 
-/// Scans everything once after the start and then from time to time.
+/// Scrubs all data on disk at startup, and then periodically.
 pub async fn scan(hands: Hands) {
-    // A node that is new has nothing to look at before its first entry.
+    // A new node has nothing to verify before its first entry.
     hands.published.applied.reach(Index(1)).await;
     loop {
         match hands.upkeep.scan().await {
@@ -107,7 +109,7 @@ pub async fn scan(hands: Hands) {
             Err(error) => warn!(%error, "the scan of what lies on disk did not end well"),
         }
         let scanned = hands.environment.clock.now();
-        // The interval may be set anew meanwhile.
+        // Reread the interval each time, because the setting may change.
         while hands.environment.clock.now() - scanned
             < scan_interval(&hands.published.catalog(), hands.options.scan_interval)
         {
@@ -118,13 +120,13 @@ pub async fn scan(hands: Hands) {
     }
 }
 
-/// Looks how much room there is on the disk.
+/// Monitors free disk space, and purges the log when space is low.
 pub async fn watch_room(hands: Hands) {
     let condition = hands.upkeep.condition().clone();
     while hands.pause(UPKEEP_INTERVAL).await {
         hands.room.look(condition.free_bytes());
         if hands.room.is_short() && hands.upkeep.keep_nothing().await {
-            // Since it was started the Raft crate may have had no reason to let go of anything.
+            // Purge explicitly, because Raft may not have purged anything since startup.
             let newest = hands.upkeep.keeper().newest().map_or(0, |header| header.index.0);
             let through = newest.saturating_sub(hands.options.log_keep_entries);
             hands.group.purge(Index(through)).await;
@@ -132,7 +134,8 @@ pub async fn watch_room(hands: Hands) {
     }
 }
 
-/// Keeps the members' addresses in the notes, and gives this node its vote back once it holds what it had promised.
+/// Keeps the members' addresses in the local metadata up to date. Also re-enables voting once this node has recovered
+/// all entries that it had acknowledged.
 pub async fn keep_notes(hands: Hands) {
     let condition = hands.upkeep.condition().clone();
     let mut seen = Index::default();
@@ -143,7 +146,7 @@ pub async fn keep_notes(hands: Hands) {
             .filter(|id| **id != hands.node)
             .filter_map(|id| Some((*id, catalog.cluster.nodes.get(id)?.peer_address.clone())));
         let peers: std::collections::BTreeMap<_, _> = peers.collect();
-        // Before it has applied anything it knows nobody: what was noted before is better.
+        // The catalog has no members before the first entry is applied, so keep the stored addresses until then.
         if !peers.is_empty() {
             condition.meet(hands.node, peers);
         }

@@ -1,5 +1,5 @@
-//! Before a switch, where it was asked for: brings every row that is stored here into the new shape and back, beside apply, and
-//! says in the log what came of it. The leader names who is to.
+//! Row verification before a switch, if the upgrade requests it. A node that the leader assigns converts every stored
+//! row to the new shape and back, concurrently with apply, and reports the result through the log.
 
 use machine::{Body, Catalog, ChangeId, Index, Stage, Stop, Verified, VerifiedRows, verify_rows};
 use tracing::{debug, warn};
@@ -7,7 +7,7 @@ use tracing::{debug, warn};
 use super::Hands;
 use crate::limits::VERIFICATION_RETRY;
 
-/// Looks at this node's rows.
+/// Verifies this node's rows whenever the leader assigns it.
 pub async fn run(hands: Hands) {
     let mut seen = Index::default();
     let mut found: Option<(ChangeId, VerifiedRows)> = None;
@@ -34,7 +34,7 @@ pub async fn run(hands: Hands) {
                 }
             },
         };
-        // Also if others were asked meanwhile, since it took so long.
+        // Report the result even if verification took so long that other nodes have been assigned.
         let (node, said) = (hands.node, rows.clone());
         let body = Body::Verified(Verified {
             node,
@@ -48,7 +48,7 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// The change for which this node is to look, and has not said what it found.
+/// Returns a change for which this node is assigned to verify its rows and has not reported yet.
 fn asked(hands: &Hands, catalog: &Catalog) -> Option<ChangeId> {
     let waits =
         |(_, rehearsal): &(&ChangeId, &machine::Rehearsal)| rehearsal.data.waiting().any(|node| node == hands.node);

@@ -1,4 +1,5 @@
-//! Where another cluster has taken over, its rows and events come back here as they change, so that this one can take over again.
+//! After a takeover, replicates the successor's rows and events back to this cluster, so that the takeover can be
+//! reverted.
 
 use client::Admin;
 use client::wire::{MigrationRecord, Stage, TakeoverRecord};
@@ -20,7 +21,8 @@ pub async fn run(hands: Hands) {
         if done == Some(*index) {
             continue;
         }
-        // It went on without entries that the other one has, so what changed since the switch is not all that is missing here.
+        // This cluster was recovered without entries that the successor has, so the changes since the switch are not
+        // the only missing data.
         if catalog
             .cluster
             .members
@@ -48,7 +50,8 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Whether that was done since: an operator may have stopped it again.
+/// Returns whether this reverse migration was planned since the handover. It must not be planned twice, because an
+/// operator may have stopped it.
 fn is_planned(catalog: &Catalog, (fence, handed_over): (&Fence, Index), plan: &PlanMigration) -> bool {
     let mut since = catalog.changes.range(ChangeId(handed_over.0)..);
     since.any(|(_, change)| match &change.subject {
@@ -94,7 +97,7 @@ impl Switch {
     }
 }
 
-/// Has the other way come what came there when it took over.
+/// Plans a reverse migration for each migration that was part of the takeover.
 async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, Index)) -> Result<(), String> {
     let there = hands.other_cluster(&fence.addresses).await?;
     let Some(Switch {
@@ -106,12 +109,13 @@ async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, I
         return Ok(());
     };
     let own = catalog.cluster.id.name();
-    // All that came up to the fence ended when it opened.
+    // The migrations that ran up to the fence ended when the successor began to serve.
     let behind = |one: &&MigrationRecord| one.cluster == own && one.follow && one.ended == Some(opened);
     let behind = migrations.iter().filter(behind);
     for one in behind {
         let mut tables: Vec<MigrationTable> = one.tables.iter().filter_map(back).collect();
-        // What was left behind, or cannot be undone, is not to come as if it were new there.
+        // The reverse migration is not complete if data was left behind or a transform cannot be undone. Such data must
+        // not be treated as new in the successor.
         let whole = one.whole && tables.len() == one.tables.len() && takeover.left_behind.is_empty();
         // A table that was dropped here during the migration would invalidate the whole plan.
         if let Some(active) = catalog.in_force(&one.application) {
@@ -141,7 +145,7 @@ async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, I
     Ok(())
 }
 
-/// The same table the other way round; none: nothing undoes what was made of its rows.
+/// Returns the reverse mapping of a table, or `None` if its transform cannot be undone.
 fn back(table: &client::wire::MigrationTableRecord) -> Option<MigrationTable> {
     let is_undone = table.program.is_some() == table.undo.is_some();
     (is_undone && table.command.is_none()).then(|| MigrationTable {

@@ -6,23 +6,24 @@ use machine::{Index, StageTimes};
 
 use crate::limits::ENTRY_TIMES;
 
-/// When an entry came how far on this node.
+/// The times at which an entry reached each stage on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EntryTimes {
-    /// Its commands were packed and it was proposed; only where it was.
+    /// Time at which the entry was batched and proposed. It is set only on the proposing node.
     pub packed: Option<Moment>,
-    /// It was durable in this node's own log.
+    /// Time at which the entry became durable in the local log.
     pub appended: Option<Moment>,
-    /// It was known to be committed.
+    /// Time at which the entry was known to be committed.
     pub committed: Option<Moment>,
-    /// Its apply began.
+    /// Time at which apply started.
     pub apply_begun: Option<Moment>,
-    /// Its apply ended.
+    /// Time at which apply finished.
     pub applied: Option<Moment>,
 }
 
 impl EntryTimes {
-    /// For another node, whose clock is another one: since a command was `received` that was `answered` with that entry.
+    /// Converts the times to offsets from `received`, for a node with a different clock. `received` and `answered` are
+    /// the times at which the command arrived and its reply was ready.
     pub fn told(&self, received: Moment, answered: Moment) -> StageTimes {
         let microseconds = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let after = |at: Option<Moment>| Some(microseconds(at? - received));
@@ -45,7 +46,7 @@ impl EntryTimes {
     }
 }
 
-/// How far an entry has come.
+/// A stage in the processing of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// See [`EntryTimes::packed`].
@@ -60,13 +61,13 @@ pub enum Stage {
     Applied,
 }
 
-/// The times of the last entries. Written by whoever brings an entry one stage on, each on a thread of its own, without a
-/// lock; what is asked for too late is gone.
+/// A lock-free ring buffer of stage timestamps for recent entries. Each stage is written by the thread that performs
+/// it. Newer entries overwrite older ones.
 #[derive(Debug)]
 pub struct Entries(Box<[[Stamp; 5]]>);
 
-/// A time, and the index that it is of. The index is written last and read twice, so that a time is never taken for
-/// another entry's.
+/// A timestamp and the index of its entry. The index is written last and read twice, so a timestamp is never attributed
+/// to the wrong entry.
 #[derive(Debug, Default)]
 struct Stamp {
     index: AtomicU64,
@@ -84,7 +85,7 @@ impl Entries {
         &self.0[(index.0 % self.0.len() as u64) as usize]
     }
 
-    /// An entry has come to a stage.
+    /// Records that an entry reached `stage` at time `at`.
     pub fn note(&self, index: Index, stage: Stage, at: Moment) {
         let stamp = &self.slot(index)[stage as usize];
         stamp.index.store(0, Ordering::Release);
@@ -93,7 +94,7 @@ impl Entries {
         stamp.index.store(index.0, Ordering::Release);
     }
 
-    /// What is known of an entry.
+    /// Returns the recorded times of an entry.
     pub fn times(&self, index: Index) -> EntryTimes {
         let slot = self.slot(index);
         let at = |stage: Stage| slot[stage as usize].read(index);

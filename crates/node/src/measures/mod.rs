@@ -1,4 +1,4 @@
-//! What a node counts and times of itself, to be shown. Nothing is decided by it.
+//! The node's metrics. They are used for monitoring, and do not affect the replicated state.
 
 mod entries;
 mod page;
@@ -20,45 +20,45 @@ pub use watch::{Elections, GroupWatch};
 use crate::limits::{APPLY_SLOW, CHECKPOINT_SLOW, OVERLOAD_AGAIN};
 use crate::raft::{Applied, Committed, What};
 
-/// What a node counts and times of itself.
+/// All metrics of one node.
 pub struct Measures {
-    /// Whose they are.
+    /// The node's id.
     pub node: NodeId,
-    /// What they are timed by.
+    /// The clock used for timing.
     pub clock: Arc<dyn Clock>,
-    /// When the last entries came how far.
+    /// Stage timestamps of recent entries.
     pub entries: Entries,
-    /// Packing.
+    /// Batching metrics.
     pub driver: DriverMeasures,
-    /// Why requests were not taken, or not answered.
+    /// Counts of rejected or failed requests, by cause.
     pub refused: RefusedMeasures,
-    /// Raft.
+    /// Election metrics.
     pub raft: RaftMeasures,
-    /// Peers.
+    /// Metrics for each peer.
     pub peers: PeersMeasures,
-    /// Applying.
+    /// Apply and checkpoint metrics.
     pub apply: ApplyMeasures,
-    /// Compiling a module and trying it.
+    /// Time to compile and test-run a module.
     pub compile: Histogram,
-    /// Versions that could not be made ready.
+    /// Number of failed attempts to prepare a version.
     pub compile_failures: Counter,
-    /// Milliseconds between this node's clock and what most voters' show.
+    /// Absolute skew between this node's clock and the majority of the voters, in milliseconds.
     pub clock_off_ms: Gauge,
-    /// Milliseconds by which log time is ahead of that.
+    /// Milliseconds by which log time is ahead of the majority's clocks.
     pub log_ahead_ms: Gauge,
     /// Timers and row expiries that were due at the last count.
     pub timers_due: Gauge,
 }
 
-/// Packing.
+/// Metrics for the batching of requests into entries.
 pub struct DriverMeasures {
-    /// Commands in one entry.
+    /// Number of commands per entry.
     pub entry_commands: Histogram,
     /// Entries proposed and not yet applied.
     pub in_flight: Gauge,
 }
 
-/// Why requests were not taken, or not answered.
+/// Counts of rejected or failed requests, by cause.
 pub struct RefusedMeasures {
     pub not_leader: Counter,
     pub outcome_unknown: Counter,
@@ -69,48 +69,48 @@ pub struct RefusedMeasures {
     overload: Rarely,
 }
 
-/// Raft.
+/// Election metrics.
 #[derive(Default)]
 pub struct RaftMeasures {
-    /// Leaders that this node saw come after another one, or after none.
+    /// Number of times that this node saw a new leader.
     pub leader_changes: Counter,
-    /// When this node saw a new term begin.
+    /// Times at which this node saw a new term begin.
     pub elections: Elections,
-    /// Votes, by whether this node gave them: refused, granted.
+    /// Vote requests that this node rejected (index 0) and granted (index 1).
     pub votes: [Counter; 2],
-    /// Votes before an election, which bind nobody: refused, granted.
+    /// Pre-vote requests that this node rejected (index 0) and granted (index 1).
     pub pre_votes: [Counter; 2],
 }
 
-/// Applying.
+/// Apply and checkpoint metrics.
 pub struct ApplyMeasures {
-    /// One entry.
+    /// Apply time per entry.
     pub entry: Histogram,
-    /// One command: its part of its entry.
+    /// Apply time per command, computed as an equal fraction of its entry's time.
     pub command: Histogram,
-    /// Entries applied under one hold of the state.
+    /// Number of entries applied per acquisition of the state lock.
     pub batch: Histogram,
-    /// What came of commands.
+    /// Number of commands that were applied successfully.
     pub applied: Counter,
     /// See [`Outcome::Refused`].
     pub refused: Counter,
     /// See [`Outcome::SessionExpired`].
     pub session_expired: Counter,
-    /// See [`Outcome::Failed`]; in order of [`FAILURES`].
+    /// See [`Outcome::Failed`]. The counters are in the order of [`FAILURES`].
     pub failed: [Counter; FAILURES.len()],
     /// Fuel spent by commands.
     pub fuel: Gauge,
-    /// How often it parked.
+    /// Number of times that the applier has parked.
     pub parks: Counter,
     /// Bytes of rows that the next checkpoint will write.
     pub dirty_bytes: Gauge,
-    /// Writing a checkpoint.
+    /// Time to write a checkpoint.
     pub checkpoint: Histogram,
     /// Checkpoints that could not be written.
     pub checkpoint_failures: Counter,
 }
 
-/// Every kind of failure of a command.
+/// All failure codes of a command.
 pub const FAILURES: [FailureCode; 13] = [
     FailureCode::UnknownApplication,
     FailureCode::UnknownCommand,
@@ -128,7 +128,7 @@ pub const FAILURES: [FailureCode; 13] = [
 ];
 
 impl Measures {
-    /// Of a node, timed by that clock.
+    /// Creates the metrics for `node`, timed with `clock`.
     pub fn new(node: NodeId, clock: Arc<dyn Clock>) -> Measures {
         Measures {
             node,
@@ -171,7 +171,7 @@ impl Measures {
         }
     }
 
-    /// Entries are durable in this node's log.
+    /// Records that the entries are durable in the local log.
     pub fn appended(&self, entries: std::ops::RangeInclusive<u64>) {
         let now = self.clock.now();
         for index in entries {
@@ -179,12 +179,13 @@ impl Measures {
         }
     }
 
-    /// An entry is known to be committed.
+    /// Records that an entry is committed.
     pub fn committed(&self, index: Index) {
         self.entries.note(index, Stage::Committed, self.clock.now());
     }
 
-    /// An entry, whose apply began at `begun`, is applied: when it was. The next one's begins then.
+    /// Records that an entry whose apply started at `begun` has been applied. Returns the current time, which is the
+    /// start time for the next entry.
     pub fn entry_applied(&self, committed: &Committed, begun: Moment, applied: &Applied) -> Moment {
         let index = committed.index;
         let now = self.clock.now();
@@ -224,13 +225,13 @@ impl Measures {
         now
     }
 
-    /// The applier has parked before an entry, for a reason that it was not parked for before.
+    /// Records that the applier has parked for a new reason.
     pub fn parked(&self, applied: Index, reason: &str) {
         self.apply.parks.increment();
         warn!(node = %self.node, index = %applied.next(), reason, "parked: not applying, still replicating");
     }
 
-    /// The applier goes on.
+    /// Logs that the applier has resumed.
     pub fn applying_again(&self, applied: Index) {
         info!(node = %self.node, index = %applied, "applying again");
     }
@@ -256,7 +257,7 @@ impl Measures {
         written
     }
 
-    /// A request was not taken, or not answered.
+    /// Counts a request that was rejected or whose outcome is unknown.
     pub fn refused(&self, error: &SubmitError) {
         let refused = &self.refused;
         match error {
@@ -264,7 +265,7 @@ impl Measures {
             SubmitError::OutcomeUnknown(_) => refused.outcome_unknown.increment(),
             SubmitError::TooLarge(_) => refused.too_large.increment(),
             SubmitError::Unavailable(_) => refused.unavailable.increment(),
-            // Told where it is found.
+            // A full disk is logged where it is detected.
             SubmitError::DiskFull(_) => refused.disk_full.increment(),
             SubmitError::Overloaded(reason) => {
                 refused.overloaded.increment();

@@ -11,34 +11,34 @@ use crate::applier::Held;
 use crate::handle::Handle;
 use crate::raft::Queue;
 
-/// How long a page waits for a look at the state, which one slow command can hold for long.
+/// Maximum time that a scrape waits for the state lock, which a slow command can hold for a long time.
 const HELD_WAIT: Duration = Duration::from_millis(20);
 
-/// A node as it shows itself: its measures, and where its parts stand.
+/// A monitoring handle for a node, which exports its metrics and the status of its components.
 pub struct Observed {
     pub(crate) measures: Arc<Measures>,
     pub(crate) handle: Arc<Handle>,
     pub(crate) log: Log,
     pub(crate) queue: Queue,
-    /// Not held: a node that starts again in the same process must find its files let go of, however long somebody still
-    /// looks at the one before.
+    /// A weak reference, so that a node that restarts within the process can reopen its files while a monitoring handle
+    /// for the old node still exists.
     pub(crate) held: Weak<RwLock<Held>>,
 }
 
 impl Observed {
-    /// Which node it is.
+    /// Returns the node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.measures.node
     }
 
-    /// When an entry came how far on this node, for the last entries.
+    /// Returns the stage timestamps of a recent entry on this node.
     #[must_use]
     pub fn entry(&self, index: Index) -> EntryTimes {
         self.measures.entries.times(index)
     }
 
-    /// Writes all that this node shows of itself.
+    /// Writes all of this node's metrics to `page`.
     pub fn page(&self, page: &mut Page) {
         self.log_part(page);
         self.raft_part(page);
@@ -316,7 +316,8 @@ impl Observed {
         .is(apply.checkpoint_failures.get());
     }
 
-    /// Left without samples while the state is busy.
+    /// Writes the state and stream metrics. The state metrics have no samples if the state lock is not available in
+    /// time.
     fn state_part(&self, page: &mut Page) {
         let alive = self.held.upgrade();
         let held = alive.as_ref().and_then(|held| held.try_read_for(HELD_WAIT));
@@ -357,7 +358,7 @@ impl Observed {
     }
 }
 
-/// How far each other member's log is known to reach.
+/// Returns the last index known to be in each other member's log.
 fn matched_of(members: &[MemberStatus], me: NodeId) -> impl Iterator<Item = (String, Index)> + '_ {
     let others = members.iter().filter(move |member| member.node != me);
     others.filter_map(|member| Some((member.node.to_string(), member.matched?)))

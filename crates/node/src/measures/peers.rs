@@ -10,12 +10,12 @@ use tracing::{info, warn};
 
 use crate::limits::PEER_SILENT;
 
-/// What this node has counted and timed of each peer.
+/// The metrics for all peers, by node id.
 #[derive(Debug, Default)]
 pub struct PeersMeasures(RwLock<BTreeMap<NodeId, Arc<PeerMeasures>>>);
 
 impl PeersMeasures {
-    /// Of one peer. Its silence counts from when it is first asked for.
+    /// Returns the metrics for `peer`, creating them if necessary. A new peer's silence is measured from `now`.
     pub fn of(&self, peer: NodeId, now: Moment) -> Arc<PeerMeasures> {
         if let Some(known) = self.0.read().get(&peer) {
             return known.clone();
@@ -26,22 +26,22 @@ impl PeersMeasures {
             .clone()
     }
 
-    /// Of all that were ever talked to.
+    /// Returns the metrics for every peer that this node has contacted.
     pub fn all(&self) -> Vec<(NodeId, Arc<PeerMeasures>)> {
         let all = self.0.read();
         all.iter().map(|(peer, measures)| (*peer, measures.clone())).collect()
     }
 }
 
-/// What this node has counted and timed of one peer.
+/// The metrics for one peer.
 #[derive(Debug)]
 pub struct PeerMeasures {
     peer: NodeId,
-    /// From sending entries until the peer said that they are durable there.
+    /// Time from sending entries until the peer confirms that they are durable.
     pub append: Histogram,
-    /// A heartbeat and its answer, which waits for no disk.
+    /// Round-trip time of a heartbeat, which involves no disk I/O.
     pub heartbeat: Histogram,
-    /// Connections that could not be made or broke, and answers that did not come in time.
+    /// Number of failed connection attempts, broken connections and timeouts.
     pub failures: Counter,
     lost: AtomicBool,
     heard_ms: AtomicU64,
@@ -59,13 +59,13 @@ impl PeerMeasures {
         }
     }
 
-    /// Entries that were sent at that moment are durable there now.
+    /// Records that the peer has synced the entries that were sent at `sent_at`.
     pub fn appended(&self, sent_at: Moment, now: Moment) {
         self.append.time(now - sent_at);
         self.reached(now);
     }
 
-    /// It was heard from.
+    /// Records a response from the peer.
     pub fn reached(&self, now: Moment) {
         self.heard_ms.store(milliseconds(now), Ordering::Relaxed);
         if self.lost.load(Ordering::Relaxed) && self.lost.swap(false, Ordering::AcqRel) {
@@ -73,7 +73,7 @@ impl PeerMeasures {
         }
     }
 
-    /// It was not, for that reason. One that stays silent is told of once, until it is heard from again.
+    /// Records a failed call. If the peer has been silent for `PEER_SILENT`, logs one warning for the whole outage.
     pub fn failed(&self, now: Moment, reason: &dyn std::fmt::Display) {
         self.failures.increment();
         let silent_ms = milliseconds(now).saturating_sub(self.heard_ms.load(Ordering::Relaxed));
@@ -83,7 +83,7 @@ impl PeerMeasures {
         }
     }
 
-    /// Whether it answered when it was last talked to.
+    /// Returns whether the peer is considered reachable.
     pub fn is_reached(&self) -> bool {
         !self.lost.load(Ordering::Acquire)
     }

@@ -10,12 +10,12 @@ use super::Measures;
 use crate::limits::{ELECTIONS_KEPT, ELECTIONS_MAX};
 use crate::raft::View;
 
-/// When new terms began. Each is an election, whether it gave a leader or not.
+/// The start times of recent terms. Each term counts as an election, whether or not it produced a leader.
 #[derive(Debug, Default)]
 pub struct Elections(Mutex<VecDeque<Moment>>);
 
 impl Elections {
-    /// One has begun.
+    /// Records the start of a term.
     fn note(&self, now: Moment) {
         let mut kept = self.0.lock();
         kept.push_back(now);
@@ -24,20 +24,20 @@ impl Elections {
         }
     }
 
-    /// How many there were lately.
+    /// Returns the number of elections within the last `ELECTIONS_KEPT`.
     pub fn lately(&self, now: Moment) -> u64 {
         let kept = self.0.lock();
         kept.iter().filter(|at| now - **at < ELECTIONS_KEPT).count() as u64
     }
 }
 
-/// Looks at the group each time it has changed, and tells what is new.
+/// Observes the Raft group after each change, and logs and counts the transitions.
 pub struct GroupWatch {
     measures: Arc<Measures>,
     seen: Seen,
 }
 
-/// What was seen last.
+/// The group's state at the last observation.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Seen {
     candidate: bool,
@@ -47,7 +47,7 @@ struct Seen {
     learners: BTreeSet<NodeId>,
 }
 
-/// What is new.
+/// A change in the group's state.
 #[derive(Debug, PartialEq, Eq)]
 enum News {
     Campaign(Term),
@@ -58,7 +58,7 @@ enum News {
 }
 
 impl GroupWatch {
-    /// Having seen nothing yet.
+    /// Creates a watcher with no previous observation.
     pub fn new(measures: Arc<Measures>) -> GroupWatch {
         GroupWatch {
             measures,
@@ -66,11 +66,11 @@ impl GroupWatch {
         }
     }
 
-    /// Tells what is new.
+    /// Logs and counts the transitions since the previous observation.
     pub fn look(&mut self, view: &View) {
         let now = Seen::of(view);
         let node = self.measures.node;
-        // The term that a node finds when it starts is nothing new.
+        // The term that a node loads at startup does not count as an election.
         if self.seen.term != now.term && self.seen.term != Term(0) {
             self.measures.raft.elections.note(self.measures.clock.now());
         }

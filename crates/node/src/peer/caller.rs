@@ -1,7 +1,9 @@
-//! Calls to one peer: many at once over one connection, which is made when needed and made anew when lost.
+//! An RPC client for one peer. It multiplexes calls over one connection, which is opened on demand and reopened if it
+//! is lost.
 //!
-//! A connection is made by a task of its own: however short a call's time is, the next one finds the connection. One whose
-//! answers are merely slow stays. After a silence, or with a new certificate, another one is tried beside it, and takes its place once it is there.
+//! A separate task opens the connection, so the attempt continues even if the call that started it times out. A
+//! connection that is merely slow is retained. After a period of silence or a certificate change, a second connection
+//! is opened, and replaces the first once it is ready.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,24 +23,24 @@ use crate::limits::{
     PEER_CALLS_MAX, PEER_CONNECT_AGAIN, PEER_INPUT_BYTES, PEER_RENEWAL, PEER_SILENCE, PEER_SILENCE_MAX,
 };
 
-/// Why a call has no answer.
+/// An error from a peer call.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It was never sent.
+    /// The request was never sent.
     #[error("the peer cannot be reached: {0}")]
     Unreachable(io::Error),
-    /// It was sent, and the answer was lost: it may have been carried out.
+    /// The request was sent, but the response was lost. The request may have been executed.
     #[error("the connection to the peer was lost before its answer came")]
     Lost,
-    /// No answer within the time allowed: it may have been carried out.
+    /// The call timed out. The request may have been executed.
     #[error("the peer did not answer within {} ms", .0.as_millis())]
     Slow(Duration),
-    /// The peer answered that it cannot, and did nothing.
+    /// The peer rejected the request without executing it.
     #[error("the peer answered: {0}")]
     Failed(String),
 }
 
-/// Calls to one peer. Clones share its connection.
+/// An RPC client for one peer. Clones share the connection.
 #[derive(Clone)]
 pub struct Caller {
     peers: Peers,
@@ -47,25 +49,25 @@ pub struct Caller {
     line: Arc<Mutex<Line>>,
 }
 
-/// The way to one peer.
+/// The connection state for one peer.
 #[derive(Default)]
 struct Line {
     connection: Option<Connection>,
-    /// Those who wait for one.
+    /// Calls that are waiting for a connection.
     waiting: Vec<oneshot::Sender<Result<Connection, Failed>>>,
-    /// Attempts to connect that are under way, and when the last one began.
+    /// Number of connection attempts in progress, and the start time of the latest.
     attempts: usize,
     attempted: Moment,
-    /// For how long the next connection may be silent.
+    /// Silence timeout for the next connection.
     patience: Duration,
-    /// See [`environment::Network::certificate_number`], as of the last attempt.
+    /// The [`environment::Network::certificate_number`] at the last attempt.
     certificate: u64,
 }
 
-/// Why there is no connection, for each who waits.
+/// A cloneable connection error, which is sent to every waiting call.
 type Failed = (io::ErrorKind, String);
 
-/// Callers to all peers, one each. Clones share them.
+/// A pool with one RPC client per peer. Clones share the pool.
 #[derive(Clone)]
 pub struct Callers {
     peers: Peers,
@@ -73,18 +75,18 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// To whoever this node talks to.
+    /// Creates an empty pool.
     pub fn new(peers: Peers) -> Callers {
         let all = Arc::default();
         Callers { peers, all }
     }
 
-    /// The way to them.
+    /// Returns the peers' addresses and this node's identity.
     pub fn peers(&self) -> &Peers {
         &self.peers
     }
 
-    /// To `target`, at the address it registered, or at `otherwise`.
+    /// Returns the client for `target`. It uses the registered address, or the given fallback if there is none.
     pub fn to(&self, target: NodeId, otherwise: &str) -> Caller {
         let mut all = self.all.lock();
         let caller = all
@@ -100,7 +102,7 @@ impl Callers {
 }
 
 impl Caller {
-    /// To `target`, at the address it registered, or at `otherwise`.
+    /// Creates a client for `target`. It uses the registered address, or the given fallback if there is none.
     pub fn new(peers: Peers, target: NodeId, otherwise: String) -> Caller {
         Caller {
             peers,
@@ -110,7 +112,7 @@ impl Caller {
         }
     }
 
-    /// Makes a call and waits for its answer.
+    /// Sends a request and waits up to `limit` for the response.
     ///
     /// # Errors
     /// See [`Error`].
@@ -172,15 +174,15 @@ impl Caller {
         }
     }
 
-    /// Whether it is time to try for a connection with the certificate of now. The peer ends one whose certificate it takes no more,
-    /// and calls that are under way would be lost.
+    /// Returns whether to reconnect with the current certificate. The peer closes a connection whose certificate it no
+    /// longer accepts, which would lose the calls in progress.
     fn is_outdated(&self, connection: &Connection, line: &Line) -> bool {
         let certificate = self.peers.environment().network.certificate_number();
         connection.certificate != certificate
             && (line.certificate != certificate || self.now() - line.attempted > PEER_SILENCE_MAX)
     }
 
-    /// For how long the next connection may be silent, if this one is for too long.
+    /// If `connection` has been silent for too long, returns the silence timeout for its replacement.
     fn is_silent(&self, connection: &Connection) -> Option<Duration> {
         let waiting = connection.waiting.lock();
         let waiting = waiting.as_ref()?;
@@ -192,7 +194,7 @@ impl Caller {
         })
     }
 
-    /// Begins to connect, unless an attempt has just begun.
+    /// Starts a connection attempt, unless one started very recently.
     fn attempt(&self, line: &mut Line) {
         let environment = self.peers.environment();
         let now = environment.clock.now();
@@ -218,12 +220,12 @@ impl Caller {
                 line.connection = Some(connection.clone());
                 Ok(connection)
             }
-            // Another attempt may succeed still.
+            // Another attempt may still succeed.
             Err(_) if line.attempts > 0 => return,
             Err(error) => Err((error.kind(), error.to_string())),
         };
         for waiting in line.waiting.drain(..) {
-            // Whoever waited may have gone.
+            // The call may have been cancelled.
             waiting.send(outcome.clone()).ok();
         }
     }
@@ -232,22 +234,22 @@ impl Caller {
 #[derive(Clone)]
 struct Connection {
     frames: mpsc::Sender<Frame>,
-    /// None once it has ended.
+    /// `None` after the connection has closed.
     waiting: Arc<Mutex<Option<Waiting>>>,
-    /// For how long calls may go unanswered before another connection is tried.
+    /// Time without a response after which another connection is tried.
     patience: Duration,
     /// See [`Line::certificate`].
     certificate: u64,
 }
 
-/// Calls that wait for their answers.
+/// Calls that are waiting for a response.
 #[derive(Default)]
 struct Waiting {
     callers: BTreeMap<u64, oneshot::Sender<Frame>>,
     next_id: u64,
-    /// When the first of them went since anything came.
+    /// Time of the first request since the last response.
     unheard: Option<Moment>,
-    /// Something has come at all.
+    /// Whether any response has arrived on this connection.
     heard: bool,
 }
 
@@ -284,7 +286,7 @@ impl Connection {
                     caller.send(frame).ok();
                 }
             }
-            // Dropping those who wait tells them that their answers are lost.
+            // Dropping the senders fails the pending calls with `Error::Lost`.
             waiting.lock().take();
         });
         connection
@@ -294,12 +296,13 @@ impl Connection {
         self.waiting.lock().is_some()
     }
 
-    /// A place for an answer; none where too many wait, or the connection has ended.
+    /// Registers a call, and returns its id and the receiver for its response. Returns `None` if too many calls are
+    /// pending or the connection is closed.
     fn ask(&self, now: Moment) -> Option<(u64, oneshot::Receiver<Frame>)> {
         let mut waiting = self.waiting.lock();
         let waiting = waiting.as_mut()?;
         if waiting.callers.len() >= PEER_CALLS_MAX {
-            // Those whose time has passed wait no longer.
+            // Remove calls that have timed out.
             waiting.callers.retain(|_, caller| !caller.is_closed());
         }
         if waiting.callers.len() >= PEER_CALLS_MAX {

@@ -1,5 +1,5 @@
-//! Stands at the peer port of a node that does not serve its peers yet: it refuses whoever calls, and finds out whether the
-//! node calls itself.
+//! A temporary listener for the peer port of a starting node. It rejects all connections, and detects whether the node
+//! has connected to itself.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -17,12 +17,12 @@ use super::frames::{self, Hello, Kind};
 use super::server::{read_hello, refuse};
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT};
 
-/// What a caller is told.
+/// The rejection message that callers receive.
 const REFUSAL: &str = "this node is starting and serves nobody yet: call it again, or call another one";
-/// After an accept that failed.
+/// Delay after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// At the peer port of a node that calls others before it serves.
+/// Occupies the peer port while a starting node calls other nodes.
 #[derive(Clone)]
 pub struct Door {
     environment: Environment,
@@ -31,7 +31,7 @@ pub struct Door {
 }
 
 impl Door {
-    /// Of the node that has drawn `nonce`.
+    /// Creates the listener for the node with the given nonce.
     pub fn new(environment: &Environment, nonce: u64) -> Door {
         Door {
             environment: environment.clone(),
@@ -40,8 +40,8 @@ impl Door {
         }
     }
 
-    /// The hello of a node that does not say of which cluster it is. In place of an address it carries the mark by which the
-    /// node knows itself.
+    /// Returns a hello without a cluster or node id. Instead of an address, it contains a marker by which the node
+    /// recognizes its own connections.
     pub fn hello(&self) -> Hello {
         Hello {
             version_min: frames::VERSION_MIN,
@@ -53,12 +53,12 @@ impl Door {
         }
     }
 
-    /// Whether a hello of this node has come back to it.
+    /// Returns whether this node has received its own hello.
     pub fn called_itself(&self) -> bool {
         self.called_itself.load(Ordering::Acquire)
     }
 
-    /// Does something that calls other nodes, and refuses whoever calls at `listener` meanwhile.
+    /// Runs `work`, and rejects all connections to `listener` until it completes.
     pub async fn meanwhile<T>(&self, listener: &dyn Listener, work: impl Future<Output = T>) -> T {
         let refusing = self.refuse_all(listener);
         futures::pin_mut!(work, refusing);
@@ -78,7 +78,7 @@ impl Door {
             };
             let door = self.clone();
             self.environment.spawn("caller refused", async move {
-                // Whoever it was calls again.
+                // Ignore errors, because the caller will retry.
                 timeout(&door.environment, PEER_HELLO_TIMEOUT, door.refuse_one(stream))
                     .await
                     .ok();

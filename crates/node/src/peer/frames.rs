@@ -1,7 +1,8 @@
-//! The peer protocol's frames: `length u32, checksum u32 (CRC-32C of all after it), kind u8, id u48, group u16, body`, integers
-//! little-endian. The first frame each way is a hello, which settles version, cluster and who is there.
+//! Frames of the peer protocol. The layout is `length u32, checksum u32 (CRC-32C of the remaining bytes), kind u8, id
+//! u48, group u16, body`, with little-endian integers. The first frame in each direction is the handshake, which
+//! establishes the protocol version, the cluster and the nodes' ids.
 //!
-//! The group is that of the cluster's Raft groups which the frame is for, counted from 0. There is one.
+//! `group` is the zero-based number of the Raft group that the frame is for. Currently there is only one group.
 
 use std::io;
 
@@ -13,73 +14,73 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::limits::PEER_FRAME_BYTES_MAX;
 
-/// First bytes of a connection between peers.
+/// The first bytes of a peer connection.
 pub const MAGIC: &[u8; 8] = b"SEAPEER1";
-/// The versions of the protocol that this binary speaks.
+/// Lowest protocol version that this binary supports.
 pub const VERSION_MIN: u16 = 1;
-/// See [`VERSION_MIN`].
+/// Highest protocol version that this binary supports.
 pub const VERSION_MAX: u16 = 1;
 
-/// What a frame is, by its number.
+/// The kind of a frame. Each variant's comment starts with its number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// 1: the caller's first frame.
     Hello,
-    /// 2: the answer to it.
+    /// 2: accepts a hello.
     Welcome,
-    /// 3: the other answer to it: a text, then the connection ends.
+    /// 3: rejects a hello with a message, after which the connection is closed.
     Refusal,
-    /// 4: a refusal of a node that is no member any more: a text, then the connection ends.
+    /// 4: rejects a hello from a removed member with a message, after which the connection is closed.
     Dismissal,
-    /// 10: append entries, one call.
+    /// 10: an AppendEntries request, as a single call.
     Append,
-    /// 14: append entries, one of a stream on a connection of its own, answered in order.
+    /// 14: an AppendEntries request on a dedicated streaming connection. Responses are sent in order.
     AppendStream,
-    /// 11: ask for a vote.
+    /// 11: a vote request.
     Vote,
-    /// 12: ask whether a vote would be given.
+    /// 12: a pre-vote request.
     PreVote,
-    /// 13: become leader.
+    /// 13: asks the receiver to take over as leader.
     TransferLeader,
-    /// 20: the index a linearizable read must wait for.
+    /// 20: requests the index that a linearizable read must wait for.
     ReadIndex,
-    /// 21: a control entry to be brought into the log.
+    /// 21: proposes one of the caller's own control entries.
     Propose,
-    /// 22: a new node asks to be registered.
+    /// 22: requests the registration of a new node.
     Join,
-    /// 23: a client's command, for the leader. From level 2 on.
+    /// 23: forwards a client's command to the leader. Requires level 2.
     Submit,
-    /// 24: a control entry that an operator asked for, for the leader. From level 2 on.
+    /// 24: forwards an operator's control entry to the leader. Requires level 2.
     Control,
-    /// 25: a client's batch of commands, for the leader: asks for the first answers. From level 2 on.
+    /// 25: forwards a client's batch of commands to the leader, and requests the first replies. Requires level 2.
     Batch,
-    /// 26: asks for the next answers to a batch.
+    /// 26: requests the next replies of a batch.
     BatchNext,
-    /// 27: asks whether the node could lead now.
+    /// 27: asks whether the receiver could take over as leader.
     MayLead,
-    /// 28: asks the leader how many more members may fail, now and with a plan.
+    /// 28: requests the fault tolerance from the leader, both currently and under a membership plan.
     Outlook,
-    /// 29: a node that starts asks what it is known to have held.
+    /// 29: requests the last entry that a starting node is known to have stored.
     Held,
-    /// 30: the leader tells a node that lags behind its log from which entry on there is a snapshot.
+    /// 30: offers a snapshot, by its index, to a node that needs entries that the leader has purged.
     SnapshotOffer,
-    /// 31: asks for the newest snapshot, made now if there is none that is new enough.
+    /// 31: requests the header of the newest snapshot. A snapshot is created if none is recent enough.
     SnapshotHeader,
-    /// 32: asks for a piece of it.
+    /// 32: requests a chunk of a snapshot.
     SnapshotRead,
-    /// 33: asks the leader how far its log goes.
+    /// 33: requests the end of the leader's log.
     Front,
-    /// 34: asks for the peer address of the leader.
+    /// 34: requests the leader's peer address.
     WhoLeads,
-    /// 35: asks what the node's clock shows.
+    /// 35: requests the receiver's wall-clock time.
     Clock,
-    /// 36: asks where the node is reached, and where the members are that it has heard from.
+    /// 36: requests the receiver's address, and the addresses that other members have announced to it.
     Whereabouts,
-    /// 37: as 23, and asks what the way took at the leader.
+    /// 37: like 23, but also requests the leader's stage timings.
     SubmitTimed,
-    /// 100: the answer.
+    /// 100: a successful response.
     Answer,
-    /// 101: there is none: a text says why.
+    /// 101: an error response, whose body is the message.
     Failed,
 }
 
@@ -131,32 +132,32 @@ impl Kind {
     }
 }
 
-/// One frame.
+/// A decoded frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// What it is.
     pub kind: Kind,
-    /// Set by the caller, given back in the answer. Its upper 16 bits are the group.
+    /// The request id, which the caller chooses and the response repeats. Its upper 16 bits are the group.
     pub id: u64,
-    /// What it carries.
+    /// The payload, whose format depends on `kind`.
     pub body: Bytes,
 }
 
 /// The caller's first frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// Versions of the protocol that the caller speaks: from.
+    /// Lowest protocol version that the caller supports.
     pub version_min: u16,
-    /// To.
+    /// Highest protocol version that the caller supports.
     pub version_max: u16,
-    /// Its cluster; zero when it has none yet.
+    /// The caller's cluster id, or zero if it has none yet.
     pub cluster: ClusterId,
-    /// Its id; zero when it has none yet.
+    /// The caller's node id, or zero if it has none yet.
     pub node: NodeId,
-    /// The highest level that its binary knows.
+    /// The highest level that the caller's binary supports.
     pub level_max: Level,
-    /// Where its peers reach it now; empty when it does not say. What it registered may be out of date, and a node
-    /// that nobody reaches cannot register anew. A node without an id gives a mark in its place, by which it knows itself.
+    /// The caller's current peer address, or empty if it does not announce one. The registered address may be stale,
+    /// and an unreachable node cannot register a new one. A node without an id sends a marker instead, by which it
+    /// recognizes its own connections.
     pub peer_address: String,
 }
 
@@ -177,7 +178,7 @@ impl Codec for Hello {
             cluster: Codec::decode(reader)?,
             node: Codec::decode(reader)?,
             level_max: Codec::decode(reader)?,
-            // The first binaries end here.
+            // The earliest releases do not send this field.
             peer_address: match reader.left() {
                 0 => String::new(),
                 _ => Codec::decode(reader)?,
@@ -186,14 +187,14 @@ impl Codec for Hello {
     }
 }
 
-/// The answer to a hello.
+/// The response that accepts a hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Welcome {
-    /// The version that both speak from here.
+    /// The negotiated protocol version.
     pub version: u16,
-    /// The answerer's cluster.
+    /// The responder's cluster id.
     pub cluster: ClusterId,
-    /// Its id.
+    /// The responder's node id.
     pub node: NodeId,
 }
 record!(Welcome { version, cluster, node });
@@ -201,7 +202,7 @@ record!(Welcome { version, cluster, node });
 const HEADER_BYTES: usize = 4 + 4 + 1 + 8;
 const ID_BITS: u32 = 48;
 
-/// Appends a frame's bytes.
+/// Appends an encoded frame to `out`.
 pub fn put(frame: &Frame, out: &mut BytesMut) {
     let length = (HEADER_BYTES - 4 + frame.body.len()) as u32;
     let mut head = [0; HEADER_BYTES];
@@ -222,10 +223,10 @@ pub async fn write(stream: &mut (impl tokio::io::AsyncWrite + Unpin), frame: &Fr
     stream.flush().await
 }
 
-/// Reads the next frame; nothing at a clean end.
+/// Reads the next frame. Returns `None` if the stream ends cleanly between frames.
 ///
 /// # Errors
-/// The connection failed, or what came is no frame: then `InvalidData`, and the connection must end.
+/// Returns any I/O error, or `InvalidData` for a malformed frame, after which the connection must be closed.
 pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Frame>> {
     let mut head = [0; HEADER_BYTES];
     match stream.read_exact(&mut head[..1]).await {
@@ -269,7 +270,7 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
     Ok(Some(Frame { kind, id, body }))
 }
 
-/// Grows with what arrives, so that a length alone cannot make this node allocate.
+/// Reads a frame's body. The buffer grows as data arrives, so a length field alone cannot cause a large allocation.
 async fn read_body(stream: &mut (impl AsyncRead + Unpin), length: usize) -> io::Result<Bytes> {
     let mut body = BytesMut::with_capacity(length.min(1 << 20));
     while body.len() < length {
@@ -285,23 +286,24 @@ fn invalid(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// The other side says that this node is no member any more, and why.
+/// The error for a handshake that the peer rejected because this node was removed from the cluster. It contains the
+/// reason.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct Dismissed(pub String);
 
 impl Dismissed {
-    /// What the other side has said, if that was why a connection failed.
+    /// Returns the reason for the removal, if `error` wraps this error type.
     pub fn of(error: &io::Error) -> Option<String> {
         let dismissed = error.get_ref()?.downcast_ref::<Dismissed>()?;
         Some(dismissed.0.clone())
     }
 }
 
-/// The caller's side of the first exchange.
+/// Performs the client side of the handshake.
 ///
 /// # Errors
-/// The connection failed, or the other side refused; the text says why.
+/// Fails on an I/O error, or with the peer's message if the peer rejects the hello.
 pub async fn greet(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<Welcome> {
     stream.write_all(MAGIC).await?;
     let body = hello.to_bytes().into();

@@ -1,4 +1,4 @@
-//! Talk between nodes: one framed protocol over TCP, whose first frame settles version and cluster.
+//! The peer protocol: a framed protocol over TCP, whose handshake negotiates the version and verifies the cluster id.
 
 pub mod caller;
 pub mod door;
@@ -20,29 +20,29 @@ use crate::measures::Measures;
 use crate::published::Published;
 use frames::{Dismissed, Hello};
 
-/// Addresses that are kept of a member that says it is elsewhere each time.
+/// Maximum number of addresses retained for a member that keeps announcing new ones.
 const PLACES_MAX: usize = 8;
 
-/// Who this node is to its peers, and how it finds them.
+/// This node's identity in the peer protocol, and the addresses of its peers.
 #[derive(Clone)]
 pub struct Peers {
     environment: Environment,
     cluster: ClusterId,
     node: NodeId,
     here: String,
-    /// The highest level that this node's binary knows.
+    /// The highest level that this node's binary supports.
     level_max: Level,
     published: Arc<Published>,
     measures: Arc<Measures>,
-    /// Where each member said that it is, the last place last.
+    /// The addresses that each member has announced, most recent last.
     heard: Arc<Mutex<BTreeMap<NodeId, Vec<String>>>>,
-    /// The highest level that the binary of each member knows which is connected to this node, with how many connections it has.
+    /// For each connected member, the highest level that it supports and its number of connections.
     levels: Arc<Mutex<BTreeMap<NodeId, (Level, usize)>>>,
     dismissed: Arc<Mutex<Option<String>>>,
 }
 
 impl Peers {
-    /// For a node of a cluster that its peers reach at `here`.
+    /// Creates the peer state for a node of `cluster` whose peer address is `here`.
     pub fn new(
         environment: Environment,
         cluster: ClusterId,
@@ -64,18 +64,18 @@ impl Peers {
         }
     }
 
-    /// The same for a binary that passes for one which knows levels up to that one.
+    /// Overrides the highest level that this node reports supporting.
     pub fn knowing(self, level_max: Level) -> Peers {
         Peers { level_max, ..self }
     }
 
-    /// Why that node is no member any more, if it was one.
+    /// Returns the reason for the removal of `node`, if it is a former member.
     pub fn why_removed(&self, node: NodeId) -> Option<String> {
         let catalog = self.published.catalog();
         catalog.was_removed(node).then(|| catalog.why_removed(node))
     }
 
-    /// The last entry up to which that node has said what it holds.
+    /// Returns the index of the last digest comparison if `node` reported for it, or 0 otherwise.
     pub fn compared(&self, node: NodeId) -> Index {
         let comparison = &self.published.facts().comparison;
         match comparison.found.contains_key(&node) {
@@ -84,12 +84,13 @@ impl Peers {
         }
     }
 
-    /// What a member that was called has said of why this node is none any more.
+    /// Returns the reason for this node's removal, if a member reported one during a handshake.
     pub fn dismissed(&self) -> Option<String> {
         self.dismissed.lock().clone()
     }
 
-    /// Why a certificate with these names is not that of whoever calls. One that is about to join says only later who it is.
+    /// Returns an error message if a certificate with `names` does not match the calling member. A joining node is
+    /// checked later, when it sends its name.
     pub fn is_another(&self, hello: &Hello, names: &[String]) -> Option<String> {
         let catalog = self.published.catalog();
         let known = catalog.cluster.nodes.get(&hello.node);
@@ -103,7 +104,8 @@ impl Peers {
         self.is_not_of((&known.name, address), names)
     }
 
-    /// Why it is not that of the node with this name and peer address: a node's has its name, or its host and no member's name.
+    /// Returns an error message if a certificate with `names` does not match the given node name and peer address. A
+    /// node's certificate must contain the node's name, or else its host and no member's name.
     pub fn is_not_of(&self, (name, address): (&str, &str), names: &[String]) -> Option<String> {
         let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -119,37 +121,37 @@ impl Peers {
         })
     }
 
-    /// The highest level that this node's binary knows.
+    /// Returns the highest level that this node's binary supports.
     pub fn level_max(&self) -> Level {
         self.level_max
     }
 
-    /// This node.
+    /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Where it is reached.
+    /// Returns this node's peer address.
     pub fn here(&self) -> &str {
         &self.here
     }
 
-    /// The cluster.
+    /// Returns the cluster's id.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// What is counted and timed.
+    /// Returns the node's metrics.
     pub fn measures(&self) -> &Arc<Measures> {
         &self.measures
     }
 
-    /// The world.
+    /// Returns the node's environment.
     pub fn environment(&self) -> &Environment {
         &self.environment
     }
 
-    /// Where a node listens: as it last registered, or as the membership has it.
+    /// Returns the registered peer address of `node`, or `otherwise` if it has none.
     pub fn address(&self, node: NodeId, otherwise: &str) -> String {
         let catalog = self.published.catalog();
         catalog
@@ -159,8 +161,8 @@ impl Peers {
             .map_or_else(|| otherwise.to_owned(), |known| known.peer_address.clone())
     }
 
-    /// Keeps where a member says that it is. After a start at another address it cannot register before it is reached,
-    /// and with a further member away nobody but it can complete the majority that its registering needs.
+    /// Records the address that a member announces in its hello. A member that restarted at a new address cannot
+    /// register that address until it is reachable, and its own vote may be needed to commit the registration.
     pub fn heard(&self, hello: &Hello) {
         let known = self.published.catalog().cluster.nodes.contains_key(&hello.node);
         let fits = (1..=ADDRESS_BYTES_MAX).contains(&hello.peer_address.len());
@@ -169,7 +171,7 @@ impl Peers {
         }
     }
 
-    /// A node is connected to this one, and says what its binary knows.
+    /// Records a new connection from a node, and the level that the node supports.
     pub fn came(&self, hello: &Hello) {
         let mut levels = self.levels.lock();
         let (level, connections) = levels.entry(hello.node).or_insert((hello.level_max, 0));
@@ -177,7 +179,7 @@ impl Peers {
         *connections += 1;
     }
 
-    /// One of its connections is gone.
+    /// Records that a connection from `node` has closed.
     pub fn went(&self, node: NodeId) {
         let mut levels = self.levels.lock();
         if let Some((_, connections)) = levels.get_mut(&node) {
@@ -186,14 +188,14 @@ impl Peers {
         levels.retain(|_, (_, connections)| *connections > 0);
     }
 
-    /// The highest level that the binary of each member knows that is connected to this node. What is registered may be out of date,
-    /// where an older binary was put back.
+    /// Returns the highest level that each connected member supports. Unlike the registered level, this reflects a
+    /// downgrade immediately.
     pub fn levels(&self) -> BTreeMap<NodeId, Level> {
         let levels = self.levels.lock();
         levels.iter().map(|(node, (level, _))| (*node, *level)).collect()
     }
 
-    /// Keeps where a member was found to be; says whether that is news.
+    /// Records an address of a member. Returns whether it differs from the last known address.
     pub fn found(&self, node: NodeId, address: &str) -> bool {
         let registered = self.address(node, "");
         let mut heard = self.heard.lock();
@@ -208,14 +210,15 @@ impl Peers {
         news
     }
 
-    /// A member was not there when it was looked for.
+    /// Removes an address at which the member did not respond.
     pub fn forget(&self, node: NodeId, address: &str) {
         if let Some(places) = self.heard.lock().get_mut(&node) {
             places.retain(|place| place != address);
         }
     }
 
-    /// Members of which more than one address is known: those that have moved, and those as which two processes run.
+    /// Returns the members that have more than one known address. Such a member has either moved or is running as two
+    /// processes.
     pub fn places(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
         let catalog = self.published.catalog();
         let mut places: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
@@ -228,7 +231,7 @@ impl Peers {
         places
     }
 
-    /// Where this node is reached, and where the members are that it has heard from.
+    /// Returns this node's address and the last announced address of each other member.
     pub fn whereabouts(&self) -> BTreeMap<NodeId, String> {
         let heard = self.heard.lock();
         let last = heard
@@ -239,11 +242,11 @@ impl Peers {
         known
     }
 
-    /// A greeted connection to `node`: where it registered, and at the same time where it last said that it is, if
-    /// that is elsewhere. What of it was told here may be the older of the two, so neither goes first.
+    /// Connects to `node` and performs the handshake. If the registered address and the last announced address differ,
+    /// both are tried concurrently, because either one may be stale.
     ///
     /// # Errors
-    /// It was reached at neither; the text is that of the last attempt to fail.
+    /// Returns the last error if all attempts fail.
     pub async fn connect(&self, node: NodeId, otherwise: &str) -> io::Result<Box<dyn Stream>> {
         let registered = self.address(node, otherwise);
         let heard = self.heard.lock().get(&node).and_then(|places| places.last().cloned());
@@ -269,7 +272,7 @@ impl Peers {
             }
         })?;
         if welcome.node != node {
-            // Members that all came back elsewhere may have taken each other's places.
+            // If all members restarted at new addresses, another member may now have this address.
             self.found(welcome.node, &address);
             let text = format!("{address} answers as node {}, not as node {node}", welcome.node);
             return Err(io::Error::other(text));
@@ -278,7 +281,7 @@ impl Peers {
     }
 }
 
-/// A greeted connection to whoever listens at `address`.
+/// Connects to `address` and performs the handshake.
 pub async fn connect(
     environment: &Environment,
     address: &str,

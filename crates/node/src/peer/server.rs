@@ -1,4 +1,4 @@
-//! Answers peers: greets each connection, then its calls.
+//! The server side of the peer protocol. It performs the handshake on each connection and then handles its calls.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,45 +20,46 @@ use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT, PE
 use crate::published::Published;
 use crate::raft::PeerService;
 
-/// How often the log tells of connections that ended badly, at most: anybody can make them.
+/// Minimum interval between log messages about failed connections, which any host can cause.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
-/// All that a caller hears of it.
+/// The message for a caller whose certificate is rejected. The details are only logged.
 const NOT_ITS_CERTIFICATE: &str = "this node does not take the caller's certificate: its log says why";
 
-/// Who has said hello.
+/// A caller that has completed the handshake.
 struct Greeted {
     hello: Hello,
-    /// In its certificate, if it has shown one.
+    /// The names in the caller's certificate, if it presented one.
     names: Option<Vec<String>>,
 }
 
-/// Answers the calls that are not the Raft crate's.
+/// The handler for calls other than Raft's.
 pub trait Calls: Send + Sync {
-    /// The answer, or a text for the caller, a node, when nothing was done.
+    /// Handles a call from the node `caller`. An error means that nothing was done, and its message is sent to the
+    /// caller.
     fn answer(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>>;
 }
 
-/// What peers talk to.
+/// The server for the peer port.
 #[derive(Clone)]
 pub struct Server {
-    /// Who this is, and whom they must mean.
+    /// This node's identity, against which each hello is checked.
     pub peers: Peers,
-    /// Raft.
+    /// The handler for Raft calls.
     pub raft: PeerService,
-    /// The rest.
+    /// The handler for all other calls.
     pub calls: Arc<dyn Calls>,
-    /// Closed when the node stops.
+    /// The source of the stop signal, which is closed when the node stops.
     pub stop: Arc<Published>,
 }
 
 impl Server {
-    /// Accepts connections for as long as the node lives.
+    /// Accepts connections until the node stops.
     pub async fn run(self, listener: Box<dyn Listener>) {
         let environment = self.peers.environment().clone();
         let places = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
         let (ungreeted, told) = (HostLimit::new(PEER_UNGREETED_MAX), Arc::new(Rarely::every(TOLD_EVERY)));
         loop {
-            // Never closed, so a place comes as soon as a connection ends.
+            // The semaphore is never closed, so a permit becomes available as soon as a connection ends.
             let Ok(place) = places.clone().acquire_owned().await else {
                 return;
             };
@@ -94,7 +95,7 @@ impl Server {
 
     fn tell_ended(&self, from: SocketAddr, error: &io::Error, told: &Rarely) {
         if error.kind() == io::ErrorKind::StorageFull {
-            // The leader tries again all the while; that the disk is full is told where it is seen.
+            // The leader retries continuously, and a full disk is logged where it is detected.
             debug!(%from, %error, "a connection on the peer port ended");
         } else if let Some(also) = told.happened(self.peers.environment().clock.now()) {
             warn!(%from, %error, also_since_the_last_line = also, "a connection on the peer port ended");
@@ -170,7 +171,7 @@ impl Server {
         if hello.cluster == self.peers.cluster()
             && let Some(why) = self.peers.why_removed(hello.node)
         {
-            // The first release knows no other refusal.
+            // The first release does not support `Kind::Dismissal`.
             let kind = match hello.level_max > Level(1) {
                 true => Kind::Dismissal,
                 false => Kind::Refusal,
@@ -189,7 +190,7 @@ impl Server {
         })
     }
 
-    /// Why somebody may not join under the name that it asks for.
+    /// Returns an error message if a join request uses a name that does not match the caller's certificate.
     fn joins_as_another(&self, caller: &Greeted, frame: &Frame) -> Option<String> {
         let names = caller.names.as_ref().filter(|_| frame.kind == Kind::Join)?;
         let asked = RegisterNode::decode(&mut Reader::new(&frame.body)).ok()?;
@@ -222,7 +223,7 @@ impl Server {
         let (caller, mut next) = (greeted.hello.node, Some(first));
         while let Some(frame) = next {
             if self.peers.why_removed(caller).is_some() {
-                // It is told at its next hello.
+                // Close the connection. The node learns of its removal in its next handshake.
                 return Ok(());
             }
             if let Some(why) = self.joins_as_another(greeted, &frame) {
@@ -236,7 +237,7 @@ impl Server {
             let (server, answers) = (self.clone(), answers.clone());
             self.peers.environment().spawn("peer call", async move {
                 let answer = server.answer(caller, frame).await;
-                // A caller that has gone has no use for its answer.
+                // The caller may have disconnected.
                 answers.send(answer).await.ok();
                 drop(place);
             });
@@ -291,10 +292,10 @@ impl Server {
     }
 }
 
-/// The first that a caller sends.
+/// Reads the magic bytes and the hello frame that start a connection.
 ///
 /// # Errors
-/// The connection failed, or something else came.
+/// Fails on an I/O error, or if the caller sends anything else.
 pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
     let mut magic = [0; 8];
     stream.read_exact(&mut magic).await?;
@@ -311,10 +312,10 @@ pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
     }
 }
 
-/// Tells a caller why its hello is not taken.
+/// Sends a frame that rejects the caller's hello, with the reason.
 ///
 /// # Errors
-/// The connection failed.
+/// Fails on an I/O error.
 pub(super) async fn refuse(stream: &mut Box<dyn Stream>, kind: Kind, why: &str) -> io::Result<()> {
     let refusal = Frame {
         kind,

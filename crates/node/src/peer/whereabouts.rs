@@ -1,4 +1,4 @@
-//! Where members are reached, as they say themselves.
+//! Queries a peer for the member addresses that it knows.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,20 +10,20 @@ use machine::codec::Codec;
 use super::frames::{self, Frame, Hello, Kind};
 use crate::limits::PEER_CALL_TIMEOUT;
 
-/// Who answers at an address.
+/// The result of querying a peer address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// Which node.
+    /// Id of the node that responded.
     pub node: NodeId,
-    /// Where it says that it is reached, and where the members are that it has heard from; nothing from a binary that does not
-    /// know the question.
+    /// The node's own address and the addresses that other members have announced to it. It is empty if the node's
+    /// binary does not support the query.
     pub known: BTreeMap<NodeId, String>,
 }
 
-/// Asks whoever listens at `address`.
+/// Queries the node that listens at `address`.
 ///
 /// # Errors
-/// Nobody does, or it refuses the hello.
+/// Fails if the connection fails or the node rejects the hello.
 pub async fn ask(environment: &Environment, address: &str, hello: &Hello) -> io::Result<Answer> {
     let (mut stream, welcome) = super::connect(environment, address, hello).await?;
     let question = Frame {

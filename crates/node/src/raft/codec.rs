@@ -1,5 +1,5 @@
-//! The bytes of the Raft crate's own types, in the log and between peers. Ours, and numbered, so that a new release of
-//! the crate cannot change what lies on disk.
+//! Encoding of openraft's types for the log and the peer protocol. The format is our own and uses explicit tags, so
+//! that a new release of the library cannot change the data on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ const KIND_BLANK: u8 = 0;
 const KIND_MACHINE: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
-/// An entry as it lies in the log.
+/// Converts an entry to a log record.
 pub fn to_record(entry: Entry) -> Record {
     let (index, term) = from_log_id(&entry.log_id);
     let (kind, payload) = match entry.payload {
@@ -35,12 +35,12 @@ pub fn to_record(entry: Entry) -> Record {
     }
 }
 
-/// Whether a record holds an entry of the machine.
+/// Returns whether a record contains a state machine entry.
 pub fn is_machines(record: &Record) -> bool {
     record.kind == KIND_MACHINE
 }
 
-/// An entry from the log.
+/// Converts a log record to an entry.
 pub fn from_record(record: Record) -> Result<Entry, Error> {
     let invalid = |what| Error::Invalid { at: 0, what };
     if record.group != GroupId::FIRST {
@@ -127,7 +127,7 @@ pub fn encode_append(request: AppendEntriesRequest<Types>) -> Vec<u8> {
     out
 }
 
-/// Payloads share the frame's bytes.
+/// Decodes an AppendEntries request. The payloads reference the frame's buffer without copying.
 pub fn decode_append(frame: &Bytes) -> Result<AppendEntriesRequest<Types>, Error> {
     let mut reader = Reader::new(frame);
     let vote = take_vote(&mut reader)?;
@@ -264,7 +264,7 @@ pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Err
     Ok(TransferLeaderRequest::new(from, to, last))
 }
 
-/// Reads the bytes as each of Raft's messages; see [`crate::decoders`].
+/// Decodes the bytes as each kind of Raft message. See [`crate::decoders`].
 pub fn decode_as_each(bytes: &Bytes) {
     let _ = decode_append(bytes);
     let _ = decode_append_answer(bytes);

@@ -1,4 +1,4 @@
-//! This node's place in the Raft group, in our own words.
+//! This node's handle to the Raft group, expressed in Seachange's own types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,31 +29,31 @@ use crate::retained::Retained;
 
 pub(super) type Handle = Raft<Types, StateMachine>;
 
-/// What a group is started from.
+/// The inputs for starting a [`Group`].
 pub struct Parts {
-    /// To reach the others.
+    /// The addresses of the other members.
     pub peers: Peers,
-    /// The log.
+    /// The local log.
     pub log: Log,
-    /// Moved as the log becomes durable.
+    /// Advanced as the log becomes durable.
     pub flushed: Arc<Progress>,
-    /// To the applier.
+    /// The queue to the applier.
     pub queue: Queue,
-    /// Applied as of the checkpoint, and its term.
+    /// Index and term of the last entry applied before the checkpoint.
     pub applied: Option<(Index, Term)>,
-    /// The members as of the checkpoint: the record of the entry that set them.
+    /// The log record of the membership as of the checkpoint.
     pub members: Option<Record>,
-    /// This node's snapshots, and what of the log is kept for replay, whatever the Raft crate lets go of.
+    /// This node's snapshots, and the part of the log that is retained for replay even if Raft purges it.
     pub retained: Retained,
-    /// Entries to keep in the log behind the newest of them.
+    /// Number of entries retained in the log before the newest snapshot.
     pub log_keep_entries: u64,
-    /// Whether this node may seek votes.
+    /// Whether this node may start elections.
     pub campaigns: bool,
-    /// What is counted and timed.
+    /// The node's metrics.
     pub measures: Arc<Measures>,
 }
 
-/// This node's place in the Raft group.
+/// This node's handle to the Raft group.
 #[derive(Clone)]
 pub struct Group {
     raft: Handle,
@@ -61,77 +61,77 @@ pub struct Group {
     measures: Arc<Measures>,
 }
 
-/// Why the group did not do what was asked.
+/// An error from a Raft operation.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
-    /// This node does not lead; nothing was done.
+    /// This node is not the leader. The operation had no effect.
     #[error("this node does not lead")]
     NotLeader,
-    /// It may have been done, or may still be.
+    /// The operation may have taken effect, or may still do so.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
-    /// It was not done.
+    /// The operation was rejected and had no effect.
     #[error("{0}")]
     Refused(String),
 }
 
-/// An entry on its way: ends with what came of it.
+/// A proposed entry whose outcome is pending.
 pub struct Proposal(openraft::type_config::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>);
 
-/// Watches the role, the leader and the members.
+/// A subscription to changes of the role, the leader and the membership.
 pub struct Watch(openraft::type_config::alias::WatchReceiverOf<Types, openraft::metrics::RaftServerMetrics<Types>>);
 
 impl Watch {
-    /// Ends when something has changed since the last time; false when the Raft crate has stopped.
+    /// Waits for a change since the last call. Returns false if Raft has stopped.
     pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 }
 
-/// One member.
+/// The status of one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberView {
-    /// Its id.
+    /// The member's id.
     pub node: NodeId,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub voter: bool,
-    /// The last index known to be in its log; only the leader knows.
+    /// Last index known to be in the member's log. It is set only on the leader.
     pub matched: Option<Index>,
-    /// Whether it has lately acknowledged a heartbeat; only the leader knows.
+    /// Whether the member has acknowledged a heartbeat recently. It is meaningful only on the leader.
     pub alive: bool,
 }
 
-/// Whether the leader `me` takes that member for alive, itself included.
+/// Returns whether the leader `me` considers `node` alive. The leader itself is always alive.
 pub fn is_alive(members: &[MemberView], me: NodeId, node: NodeId) -> bool {
     node == me || members.iter().any(|member| member.node == node && member.alive)
 }
 
-/// The group as this node sees it.
+/// This node's view of the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
     /// This node's role.
     pub role: Role,
-    /// The term.
+    /// The current term.
     pub term: Term,
-    /// Who leads.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
     /// Last index in the log.
     pub last: Index,
     /// Last index known to be committed.
     pub committed: Index,
-    /// Members, by id.
+    /// The members, ordered by id.
     pub members: Vec<MemberView>,
-    /// Whether a change of members was left half-way, by a leader that went.
+    /// Whether the membership is a joint configuration, for example because a former leader did not finish a change.
     pub joint: bool,
-    /// The entry that made them the members.
+    /// Index of the entry that set the membership.
     pub members_at: Index,
 }
 
 impl Group {
-    /// Starts taking part.
+    /// Starts this node's Raft instance.
     ///
     /// # Errors
-    /// A text that says what could not be read.
+    /// Returns a message that describes what could not be loaded.
     pub async fn start(parts: Parts) -> Result<Group, String> {
         let config = openraft::Config {
             cluster_name: parts.peers.cluster().to_string(),
@@ -139,15 +139,15 @@ impl Group {
             election_timeout_min: ELECTION_MS_MIN,
             election_timeout_max: ELECTION_MS_MAX,
             enable_pre_vote: Some(true),
-            // A leader sends entries before its own disk has them. Were it killed then, and back before anybody else is
-            // elected, it would go on in the same term, and fill with other entries the places that followers have
-            // filled already: equal term and index, which Raft takes for the same entry.
+            // A leader sends entries before it has synced them. If it crashed and resumed as leader in the same term,
+            // it could write different entries at indexes that followers already have. Raft would treat those as
+            // identical, because term and index match.
             enable_leader_restore: Some(false),
-            // A node that was rebuilt comes back with less than it had confirmed, and is sent the rest again. It neither
-            // votes nor campaigns before it holds that (docs/adr/0008).
+            // A rebuilt node returns with fewer entries than it had acknowledged, and receives them again. It neither
+            // votes nor campaigns until it has them (docs/adr/0008).
             allow_log_reversion: Some(true),
             max_payload_entries: APPEND_ENTRIES_MAX,
-            // Made beside the Raft crate, which is told when one lies on disk.
+            // Snapshots are created outside openraft, which is notified once one is on disk.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: parts.log_keep_entries,
             purge_batch_size: LOG_PURGE_ENTRIES_MIN,
@@ -184,12 +184,12 @@ impl Group {
         &self.measures
     }
 
-    /// To another member, over the connection that heartbeats and votes go by.
+    /// Returns an RPC client for `node` that shares the connection used for heartbeats and votes.
     pub fn caller(&self, node: NodeId) -> Caller {
         self.callers.to(node, "")
     }
 
-    /// Founds the group with this node as its only member. Does nothing when it exists.
+    /// Initializes the group with this node as its only member. Does nothing if the group already exists.
     pub async fn found(&self, node: NodeId, address: &str) -> Result<(), String> {
         if self.raft.is_initialized().await.map_err(|error| error.to_string())? {
             return Ok(());
@@ -198,37 +198,37 @@ impl Group {
         self.raft.initialize(members).await.map_err(|error| error.to_string())
     }
 
-    /// Whether this node leads, as far as it knows.
+    /// Returns whether this node believes that it is the leader.
     pub fn is_leader(&self) -> bool {
         self.raft.is_leader()
     }
 
-    /// Who leads, as far as this node knows.
+    /// Returns the leader that this node knows of.
     pub fn leader(&self) -> Option<NodeId> {
         self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
     }
 
-    /// Who leads, when it is another node.
+    /// Returns the leader, unless it is this node.
     pub fn other_leader(&self) -> Option<NodeId> {
         self.leader().filter(|leader| leader.0 != *self.raft.node_id())
     }
 
-    /// Ends when another node than `leader` is known to lead.
+    /// Waits until a node other than `leader` is known to be the leader.
     pub async fn replaced(&self, leader: NodeId) {
-        // Made before the first look, so that nothing is missed in between.
+        // Subscribe before the first check, so that no change is missed.
         let mut watch = self.watch();
         while self.leader().is_none_or(|now| now == leader) {
             if !watch.changed().await {
-                // The node is stopping: whoever waits is told by others.
+                // The node is stopping. The caller learns that in another way, so never complete.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Proposes an entry. Its place in the log follows those proposed before by the same caller.
+    /// Proposes an entry. Entries from the same caller are appended in the order in which they were proposed.
     ///
     /// # Errors
-    /// The Raft crate has stopped.
+    /// Fails if Raft has stopped.
     pub async fn propose(&self, payload: Bytes) -> Result<Proposal, GroupError> {
         let (responder, completed) = ProgressResponder::complete_only();
         self.raft
@@ -238,11 +238,12 @@ impl Group {
         Ok(Proposal(completed))
     }
 
-    /// As [`Group::propose`], but only while this node leads in the term `reign`: what it takes in one reign is then in
-    /// the log in order and without a gap, because a later entry of a term is never committed without the earlier ones.
+    /// Like [`Group::propose`], but only if this node is the leader in the given term. Entries proposed in one term are
+    /// committed in order and without gaps, because an entry is never committed without the earlier entries of its
+    /// term.
     ///
     /// # Errors
-    /// The Raft crate has stopped.
+    /// Fails if Raft has stopped.
     pub async fn propose_in(&self, reign: Term, payload: Bytes) -> Result<Proposal, GroupError> {
         let (responder, completed) = ProgressResponder::complete_only();
         self.raft
@@ -254,15 +255,15 @@ impl Group {
         Ok(Proposal(completed))
     }
 
-    /// The term in which this node leads, if it does, as far as it knows.
+    /// Returns the current term if this node believes that it is the leader.
     pub fn reign(&self) -> Option<Term> {
         self.raft.as_leader().ok().map(|leader| Term(leader.term()))
     }
 
-    /// The index that a read which begins now must wait for, confirmed by a majority.
+    /// Returns the index that a linearizable read must wait for, after confirming leadership with a quorum.
     ///
     /// # Errors
-    /// This node does not lead, or cannot tell.
+    /// Fails if this node is not the leader or cannot confirm that it is.
     pub async fn read_index(&self) -> Result<Index, GroupError> {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(to_index(linearizer.read_log_id().index())),
@@ -271,7 +272,7 @@ impl Group {
         }
     }
 
-    /// The group as this node sees it now.
+    /// Returns this node's current view of the group.
     pub fn view(&self) -> View {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let role = match metrics.state {
@@ -341,15 +342,15 @@ impl Group {
         voters.is_some_and(|voters| voters.contains(&self.node().0))
     }
 
-    /// Begins to watch the role, the leader and the members.
+    /// Subscribes to changes of the role, the leader and the membership.
     pub fn watch(&self) -> Watch {
         let mut metrics = self.raft.server_metrics();
-        // Seen as of now: a fresh receiver would take what it was made with for news, again and again.
+        // Mark the current value as seen. Otherwise every new receiver would report its initial value as a change.
         metrics.borrow_and_update();
         Watch(metrics)
     }
 
-    /// Takes a node in as a learner, without waiting for it to catch up.
+    /// Adds a node as a learner, without waiting for it to catch up.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -358,7 +359,7 @@ impl Group {
         added.map(drop).map_err(write_error)
     }
 
-    /// Makes a learner a voter, if the membership is still the one that this node saw.
+    /// Promotes a learner to voter, unless the membership changes concurrently.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -379,8 +380,8 @@ impl Group {
             .map_err(write_error)
     }
 
-    /// Makes those nodes the voters in one joint change, if the membership is still the one that this node saw. Voters that are not
-    /// among them are members no more.
+    /// Replaces the voters by joint consensus, unless the membership changes concurrently. Former voters that are not
+    /// in `voters` are removed from the group.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -389,8 +390,8 @@ impl Group {
         self.change_members(change).await
     }
 
-    /// The same without a joint step, where one voter differs. The Raft crate takes it only once an entry of this leader's own term
-    /// is committed.
+    /// Like [`Group::set_voters`], but without a joint configuration. Only one voter may differ. openraft accepts the
+    /// change only after an entry of the leader's current term is committed.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -404,7 +405,8 @@ impl Group {
         self.append_members(vec![wanted], nodes, *seen.log_id()).await
     }
 
-    /// Begins the joint change to those nodes, which whoever leads next finishes: see [`Group::settle_members`].
+    /// Enters a joint configuration with `voters`, and leaves it to the next leader to finish. See
+    /// [`Group::settle_members`].
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -437,7 +439,7 @@ impl Group {
         appended.await.map(drop).map_err(write_error)
     }
 
-    /// Takes members without a vote out.
+    /// Removes learners from the group.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -446,12 +448,12 @@ impl Group {
         self.change_members(ChangeMembers::RemoveNodes(gone)).await
     }
 
-    /// This node.
+    /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         NodeId(*self.raft.node_id())
     }
 
-    /// Finishes a change of members that a former leader left half-way.
+    /// Completes a membership change that a former leader left in a joint configuration.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -464,46 +466,47 @@ impl Group {
             .map_err(write_error)
     }
 
-    /// Asks another voter to lead.
+    /// Starts a leadership transfer to the voter `to`.
     pub async fn hand_over(&self, to: NodeId) {
-        // Whether it took over shows in the view.
+        // The caller checks the result in the view.
         self.raft.trigger().transfer_leader(to.0).await.ok();
     }
 
-    /// Calls an election if a majority has not heard from the leader for as long as it may be silent.
+    /// Starts an election with a pre-vote, which succeeds only if a majority has not heard from the leader within its
+    /// lease.
     pub(super) async fn elect_if_missed(&self) {
-        // Whether it was won shows in the view.
+        // The caller checks the result in the view.
         self.raft.trigger().elect(true).await.ok();
     }
 
-    /// Tells the Raft crate that there is a new snapshot, so that it lets go of the log before it.
+    /// Notifies Raft of a new snapshot, so that it purges the log before that snapshot.
     pub async fn snapshot_made(&self) {
-        // What it purged shows in the log.
+        // The result is visible in the log's first index.
         self.raft.trigger().snapshot().await.ok();
     }
 
-    /// Has the Raft crate let go of the log up to `through`, as far as there is a snapshot of it.
+    /// Asks Raft to purge the log up to `through`, limited to the entries that a snapshot covers.
     pub async fn purge(&self, through: Index) {
-        // None lies before the first.
+        // Index 0 precedes the first entry, so there is nothing to purge.
         if let Some(through) = from_index(through) {
-            // What it purged shows in the log.
+            // The result is visible in the log's first index.
             self.raft.trigger().purge_log(through).await.ok();
         }
     }
 
-    /// From now on this node may seek votes.
+    /// Allows this node to start elections.
     pub fn let_campaign(&self) {
         self.raft.runtime_config().elect(true);
     }
 
-    /// Stops taking part.
+    /// Stops this node's Raft instance.
     pub async fn shutdown(&self) {
         self.raft.shutdown().await.ok();
     }
 }
 
 impl Proposal {
-    /// What came of it, and where it stands.
+    /// Waits for the entry to be applied, and returns its index and result.
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -530,7 +533,7 @@ fn write_error(error: RaftError<Types, ClientWriteError<Types>>) -> GroupError {
 
 fn client_write_error(error: ClientWriteError<Types>) -> GroupError {
     match error {
-        // Told before anything was appended.
+        // openraft returns this error before it appends anything.
         ClientWriteError::ForwardToLeader(_) => GroupError::NotLeader,
         ClientWriteError::LogEntryDiscarded(_) => {
             GroupError::Unknown("the leader changed before the entry was known to be committed".to_owned())
@@ -549,7 +552,7 @@ pub(super) fn stored_membership(record: Record) -> Result<StoredMembership, Stri
     }
 }
 
-/// The record under which the applier keeps the members with its checkpoint.
+/// Builds the record in which the applier stores the membership with a checkpoint.
 pub fn members_record(index: Index, term: Term, membership: super::types::Membership) -> Option<Record> {
     from_index(index)?;
     let log_id = to_log_id(index, term)?;
@@ -559,7 +562,7 @@ pub fn members_record(index: Index, term: Term, membership: super::types::Member
     }))
 }
 
-/// The record that makes one of the nodes the only voter, and has the others follow it.
+/// Builds a membership record in which `voter` is the only voter and the other nodes are learners.
 pub fn lone_voter_record(
     (index, term): (Index, Term),
     voter: NodeId,
@@ -573,23 +576,23 @@ pub fn lone_voter_record(
     members_record(index, term, membership)
 }
 
-/// The record of an entry of the machine.
+/// Builds the log record for a state machine entry.
 pub fn machine_record((index, term): (Index, Term), entry: Bytes) -> Option<Record> {
     let log_id = to_log_id(index, term)?;
     let payload = openraft::EntryPayload::Normal(Payload(entry));
     Some(codec::to_record(super::types::Entry { log_id, payload }))
 }
 
-/// The members that a record names.
+/// The members in a membership record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Members {
-    /// A majority of each of these must agree.
+    /// The voter sets, each of which must provide a majority. A joint configuration has two.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// All members, with where they joined.
+    /// All members, with the addresses at which they joined.
     pub nodes: BTreeMap<NodeId, String>,
 }
 
-/// The members by that record, if it is of those that name them.
+/// Returns the members if `record` is a membership record.
 pub fn members_of(record: Record) -> Option<Members> {
     match codec::from_record(record).ok()?.payload {
         openraft::EntryPayload::Membership(membership) => {
@@ -606,7 +609,7 @@ pub fn members_of(record: Record) -> Option<Members> {
     }
 }
 
-/// The bytes of the machine's entry in that record, if it holds one.
+/// Returns the encoded state machine entry in `record`, if it contains one.
 pub fn entry_of(record: &Record) -> Option<&[u8]> {
     codec::is_machines(record).then_some(&record.payload)
 }

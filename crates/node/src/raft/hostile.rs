@@ -1,4 +1,4 @@
-//! What Raft's messages and records are read from, given bytes that no peer would send.
+//! Fuzz tests for the decoders of Raft messages and log records.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -13,7 +13,8 @@ use machine::{GroupId, Index, Term};
 use openraft::impls::BasicNode;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
 
-/// An entry of the Raft crate takes some hundred bytes in memory, and room for 1,024 is made at most before they are seen.
+/// Returns the maximum memory that a decoder may use. An openraft entry takes a few hundred bytes, and at most 1,024
+/// are preallocated.
 fn may_hold(bytes: usize) -> usize {
     (512 << 10) + 256 * bytes
 }

@@ -1,4 +1,4 @@
-//! Our log as the Raft crate's storage.
+//! openraft's log storage, implemented on Seachange's log.
 
 use std::fmt::Debug;
 use std::io;
@@ -18,19 +18,19 @@ use crate::measures::Measures;
 use crate::progress::Progress;
 use crate::retained::Retained;
 
-/// Our log as the Raft crate's storage.
+/// An adapter from [`Log`] to openraft's log storage traits.
 #[derive(Clone)]
 pub struct LogStore {
     log: Log,
-    /// Told how far the log is durable here, so that nothing beyond it is applied.
+    /// The highest locally durable index. Nothing beyond it is applied.
     flushed: Arc<Progress>,
-    /// What of it is not let go of yet.
+    /// Decides which entries are retained when Raft purges the log.
     retained: Retained,
     measures: Arc<Measures>,
 }
 
 impl LogStore {
-    /// Over an open log.
+    /// Creates the adapter for an open log.
     pub fn new(log: Log, flushed: Arc<Progress>, retained: Retained, measures: Arc<Measures>) -> LogStore {
         flushed.advance(log.flushed().unwrap_or_default());
         LogStore {
@@ -101,7 +101,8 @@ impl RaftLogReader<Types> for LogStore {
         while next < end {
             let some = self.entries(next, end, APPEND_BYTES_MAX)?;
             if some.is_empty() {
-                // What the Raft crate was to apply was taken by a disk that failed: it must not go on without.
+                // If a disk failure lost entries that Raft needs to apply, return the error so that Raft does not
+                // continue without them.
                 match self.log.failed() {
                     Some(error) => return Err(error),
                     None => break,
@@ -115,8 +116,8 @@ impl RaftLogReader<Types> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let start = to_index(start);
-        // Of a peer that has fallen back behind what is kept a stream may still ask for what was purged meanwhile. It is to
-        // get a snapshot, and the Raft crate takes no entries for none that it can have; an error would end it.
+        // A replication stream for a lagging peer may request entries that were just purged. Return no entries in that
+        // case, so that openraft sends a snapshot. An error would stop Raft.
         if start >= to_index(end) {
             return Ok(Vec::new());
         }
@@ -171,7 +172,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        // The store gives it no further than its log reaches: a saved index past a lost tail would be fatal.
+        // The store caps this index at the end of the log, because a committed index beyond a lost tail would be fatal.
         let stored = self.log.read_committed().filter(|_| self.log.knew_committed());
         Ok(stored.and_then(|(index, term)| to_log_id(index, term)))
     }
@@ -189,10 +190,10 @@ impl RaftLogStorage<Types> for LogStore {
             match &result {
                 Ok(()) => {
                     appended.into_iter().for_each(|entries| measures.appended(entries));
-                    // What the log says: these very records may have been truncated meanwhile.
+                    // Ask the log for its flushed index, because these records may have been truncated in the meantime.
                     flushed.set(log.flushed().unwrap_or_default());
                 }
-                // Whoever waits for it waits in vain.
+                // The index will never advance, so wake the waiting tasks.
                 Err(_) => flushed.close(),
             }
             callback.io_completed(result);

@@ -1,7 +1,8 @@
-//! The Raft crate, and nothing of it outside this folder.
+//! The integration with openraft. No other module refers to that library.
 //!
-//! See the design's "Raft engine" for the traps that this folder steps around: apply never waits inside the crate, no
-//! read trusts its applied index, nothing is applied that is not flushed here.
+//! This module works around several pitfalls, which the design's "Raft engine" section describes: apply never blocks
+//! inside the library, reads do not rely on the library's applied index, and an entry is applied only after it is
+//! flushed locally.
 
 mod codec;
 mod log_store;

@@ -1,4 +1,4 @@
-//! The Raft crate's network over our peer protocol.
+//! openraft's network, implemented on the peer protocol.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ use crate::peer::frames::{self, Frame, Kind};
 
 type Rpc<T> = Result<T, RPCError<Types>>;
 
-/// Makes the connections to other members. What is small goes over one that is always there: an election does not wait for
-/// connections.
+/// Creates the network clients for other members. Small messages share a persistent connection, so an election does not
+/// have to wait for one.
 pub struct NetworkFactory(pub Callers);
 
 impl RaftNetworkFactory<Types> for NetworkFactory {
@@ -52,13 +52,13 @@ impl RaftNetworkFactory<Types> for NetworkFactory {
     }
 }
 
-/// Talks to one member, for one use: entries and heartbeats never wait for each other.
+/// A client for one member and one purpose, so that entries and heartbeats never delay each other.
 pub struct Network {
     peers: Peers,
     target: NodeId,
     address: String,
     caller: Caller,
-    /// Entries go one behind the other on a connection of their own.
+    /// Whether entries are pipelined on a dedicated connection.
     pipelined: bool,
     measures: Arc<PeerMeasures>,
 }
@@ -78,7 +78,7 @@ impl Network {
     }
 
     async fn call(&self, rpc: RPCTypes, kind: Kind, body: Vec<u8>, limit: Duration) -> Rpc<bytes::Bytes> {
-        // The Raft crate counts by its own time.
+        // openraft's timeouts are in scaled time, so convert them to real time.
         let limit = self.peers.environment().pace.stretch(limit * CALL_PATIENCE);
         let answer = self.caller.call(kind, body, limit).await;
         match &answer {
@@ -110,8 +110,8 @@ impl Network {
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        // After a failure the Raft crate pauses where it makes its next request. Connecting before that would try a peer
-        // that is down again and again, as fast as the machine can.
+        // Wait for the first request before connecting, because openraft applies its backoff when it produces a
+        // request. Connecting first would retry an unavailable peer in a busy loop.
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
@@ -135,15 +135,15 @@ impl Network {
             Some((responses.next().await?, responses))
         });
         let mut answers = Box::pin(answers);
-        // Sent by whoever takes the answers, and not by a task of its own: once they fail, the Raft crate may purge what a
-        // further request would have to read.
+        // Drive the sending from the response stream, not from a separate task. Once the responses fail, openraft may
+        // purge entries that a further request would read.
         Ok(Box::pin(futures::stream::poll_fn(move |context| {
             let _ = sending.poll_unpin(context);
             answers.poll_next_unpin(context)
         })))
     }
 
-    /// Shows the other node that this one leads with `vote`: gives that, or the higher one that the other node knows.
+    /// Sends an empty AppendEntries request with `vote`. Returns `vote`, or the higher vote that the peer knows.
     async fn vote_of_peer(&mut self, vote: VoteOf<Types>) -> Rpc<VoteOf<Types>> {
         let shown = AppendEntriesRequest {
             vote,
@@ -163,8 +163,9 @@ impl Network {
     }
 }
 
-/// Sends requests as they come, and says of each what it covers and when it went. Once other certificates count, it ends as a
-/// broken connection does: a member that is trusted no more gets no further entry.
+/// Sends requests as they arrive, and reports the range and send time of each to `sent`. If the certificate or the
+/// trusted CAs change, it stops as if the connection had broken, so that a distrusted member receives no further
+/// entries.
 async fn send_appends(
     requests: impl futures::Stream<Item = AppendEntriesRequest<Types>> + Unpin,
     mut write: WriteHalf<Box<dyn Stream>>,
@@ -191,7 +192,7 @@ async fn send_appends(
         }
         out.clear();
     }
-    // Tells the other side that nothing more comes.
+    // Signal the end of the stream to the peer.
     write.shutdown().await.ok();
 }
 
@@ -248,8 +249,9 @@ impl RaftNetworkV2<Types> for Network {
         codec::decode_vote_answer(&answer).map_err(|error| garbled(&error))
     }
 
-    /// The other node takes the snapshot itself, starts again with it, and is asked until it has. It may have it from
-    /// another leader: the answer counts as its word that this one leads still, so its vote is asked for as well.
+    /// Offers a snapshot and polls the peer until it has installed one. The peer downloads the snapshot itself and
+    /// restarts with it. It may have obtained the snapshot from a different leader, and openraft treats the response as
+    /// confirmation of leadership, so the peer's vote is also requested.
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Types>,
@@ -263,7 +265,8 @@ impl RaftNetworkV2<Types> for Network {
             from: self.peers.here().to_owned(),
         };
         let environment = self.peers.environment().clone();
-        // The same snapshot for a while, also while the node starts again: with a newer one each time it might never end.
+        // Keep offering the same snapshot for a while, even across the peer's restart. If each offer named a newer
+        // snapshot, the peer might never catch up.
         let until = environment.clock.now() + SNAPSHOT_OFFER_TIME;
         futures::pin_mut!(cancel);
         loop {
@@ -304,7 +307,7 @@ impl RaftNetworkV2<Types> for Network {
         let answer = self
             .call(RPCTypes::TransferLeader, Kind::TransferLeader, body, option.hard_ttl())
             .await?;
-        // 1: accepted; 0: the peer's log or vote has moved on.
+        // 1 means accepted. 0 means that the peer's log or vote has advanced.
         Ok(match answer.first() {
             Some(1) => Ok(()),
             Some(_) | None => {
@@ -327,7 +330,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(7);
 
-    /// Answers as node 2 that has every snapshot, and was told by a leader with `vote`.
+    /// Acts as node 2, which already has every offered snapshot and follows a leader with `vote`.
     async fn answer_calls(mut stream: Box<dyn Stream>, vote: VoteOf<Types>) {
         let mut magic = [0; 8];
         tokio::io::AsyncReadExt::read_exact(&mut stream, &mut magic)
@@ -362,7 +365,8 @@ mod tests {
         }
     }
 
-    /// The Raft crate takes what is returned for the other node's word that this one leads still, and answers reads on it.
+    /// openraft treats the returned vote as confirmation that this node is still the leader, and serves reads on that
+    /// basis.
     #[tokio::test]
     async fn a_node_that_has_the_offered_snapshot_from_another_leader_is_taken_at_its_vote() {
         let environment = real::environment();

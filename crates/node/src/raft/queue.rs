@@ -1,7 +1,8 @@
-//! Committed entries on their way to the applier.
+//! The queue of committed entries from Raft to the applier.
 //!
-//! The Raft crate must never wait for the applier, and a parked applier may take nothing for hours. So the queue keeps a
-//! bounded number of entries; of those past it, it keeps only how far they go, and they are read from the log again.
+//! Raft must never wait for the applier, but a parked applier may consume nothing for hours. The queue therefore holds
+//! a bounded number of entries. For further entries it stores only the index range, and the applier reads them back
+//! from the log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,16 +20,17 @@ use super::types::{Applied, Entry, Membership, Payload, Types, from_log_id};
 use crate::limits::{APPLY_QUEUE_BYTES_MAX, APPLY_QUEUE_ENTRIES_MAX};
 use crate::measures::Measures;
 
-/// Answers the proposer of one entry. Consumed by the answer, which therefore cannot come before the entry is applied.
+/// Sends the result of one entry to its proposer. Sending consumes the responder and requires the result, so a reply
+/// cannot precede apply.
 pub struct Responder(Option<ApplyResponder<Types>>);
 
 impl Responder {
-    /// For an entry that nobody here waits for.
+    /// Returns a responder for an entry that has no local proposer.
     pub fn nobody() -> Responder {
         Responder(None)
     }
 
-    /// Gives the answer, if this node proposed the entry and still has somebody waiting for it.
+    /// Sends the result, if this node proposed the entry and the proposer is still waiting.
     pub fn send(self, applied: impl FnOnce() -> Applied) {
         if let Some(responder) = self.0 {
             responder.send(applied());
@@ -38,23 +40,23 @@ impl Responder {
 
 /// A committed entry.
 pub struct Committed {
-    /// Where it stands.
+    /// Index of the entry.
     pub index: Index,
-    /// Its term.
+    /// Term of the entry.
     pub term: Term,
-    /// What is to be applied.
+    /// The entry's payload.
     pub what: What,
-    /// Who is to be answered.
+    /// The channel to the entry's proposer.
     pub responder: Responder,
 }
 
-/// What is to be applied.
+/// The payload of a committed entry.
 pub enum What {
-    /// Nothing.
+    /// A blank Raft entry.
     Blank,
-    /// An entry of the machine.
+    /// An encoded state machine entry.
     Machine(bytes::Bytes),
-    /// The members from here on.
+    /// A new membership.
     Members(Membership),
 }
 
@@ -74,15 +76,15 @@ impl Committed {
         }
     }
 
-    /// An entry read from the log again.
+    /// Decodes an entry that was read back from the log.
     ///
     /// # Errors
-    /// The record cannot be read.
+    /// Fails if the record cannot be decoded.
     pub fn read(record: Record) -> Result<Committed, machine::codec::Error> {
         codec::from_record(record).map(|entry| Committed::of(entry, None))
     }
 
-    /// The decision that it holds, if it is one to skip an entry before it.
+    /// Returns the skip decision in this entry, if it skips an earlier entry.
     pub fn skip(&self) -> Option<SkipEntry> {
         match &self.what {
             What::Machine(payload) => machine::skip_in(payload).filter(|skip| skip.entry < self.index),
@@ -98,11 +100,11 @@ impl Committed {
     }
 }
 
-/// What the applier is given next.
+/// The next work for the applier.
 pub enum Batch {
-    /// These entries.
+    /// Entries that were queued in memory.
     Entries(Vec<Committed>),
-    /// The entries from the first to the last of these, which are to be read from the log.
+    /// An inclusive range of entries that must be read from the log.
     InLog(Index, Index),
 }
 
@@ -117,15 +119,16 @@ struct Waiting {
     bytes: usize,
 }
 
-/// The queue; cloning shares it.
+/// The queue of committed entries. Clones share the same queue.
 #[derive(Clone)]
 pub struct Queue(Arc<Shared>);
 
 struct Shared {
     waiting: Mutex<Waiting>,
-    /// Entries that were decided to be skipped since the start, each with where that is decided: as few as operators decide.
+    /// The entries to skip, each with the index of its decision, as seen since startup. Only operators create these, so
+    /// the map stays small.
     skips: Mutex<BTreeMap<Index, (Index, SkipEntry)>>,
-    /// Whether there ever were any: asked for each entry.
+    /// Whether `skips` is non-empty. It avoids taking the lock for every entry.
     skips_known: AtomicBool,
     arrived: Notify,
     closed: AtomicBool,
@@ -133,7 +136,7 @@ struct Shared {
 }
 
 impl Queue {
-    /// With nothing in it.
+    /// Creates an empty queue.
     pub fn new(measures: Arc<Measures>) -> Queue {
         Queue(Arc::new(Shared {
             waiting: Mutex::default(),
@@ -145,18 +148,18 @@ impl Queue {
         }))
     }
 
-    /// Entries that wait in memory, and their bytes.
+    /// Returns the number of items queued in memory and their size in bytes.
     pub fn waiting(&self) -> (usize, usize) {
         let waiting = self.0.waiting.lock();
         (waiting.items.len(), waiting.bytes)
     }
 
-    /// Takes an entry in, and never waits. False when the applier has ended.
+    /// Enqueues an entry without blocking. Returns false if the applier has stopped.
     pub fn push(&self, entry: Entry, responder: Option<ApplyResponder<Types>>) -> bool {
         let committed = Committed::of(entry, responder);
         self.0.measures.committed(committed.index);
         if let Some(skip) = committed.skip() {
-            // The first one holds: a later one finds it done.
+            // The first decision wins. A later one has no effect.
             self.0.skips.lock().entry(skip.entry).or_insert((committed.index, skip));
             self.0.skips_known.store(true, Ordering::Release);
         }
@@ -165,7 +168,7 @@ impl Queue {
         !self.0.closed.load(Ordering::Acquire)
     }
 
-    /// The decision to skip an entry, and where it stands, if it is known to be committed.
+    /// Returns the committed decision to skip `entry`, if one is known, together with the decision's index.
     pub fn skip_of(&self, entry: Index) -> Option<(Index, SkipEntry)> {
         match self.0.skips_known.load(Ordering::Acquire) {
             true => self.0.skips.lock().get(&entry).cloned(),
@@ -173,12 +176,12 @@ impl Queue {
         }
     }
 
-    /// The applier takes no more.
+    /// Marks the queue as closed because the applier has stopped.
     pub fn close(&self) {
         self.0.closed.store(true, Ordering::Release);
     }
 
-    /// The next entries, at most `count`, in order; waits for the first.
+    /// Waits until an entry is available, and returns up to `count` entries in order.
     pub async fn next(&self, count: usize) -> Batch {
         loop {
             if let Some(batch) = self.0.waiting.lock().take(count) {
@@ -193,7 +196,7 @@ impl Waiting {
     fn push(&mut self, committed: Committed) {
         let bytes = committed.bytes();
         let full = self.items.len() >= APPLY_QUEUE_ENTRIES_MAX || self.bytes + bytes > APPLY_QUEUE_BYTES_MAX;
-        // Those that somebody here waits for are bounded where they are proposed.
+        // Entries with a local proposer are always queued. Admission control already bounds them.
         if !full || committed.responder.0.is_some() {
             self.bytes += bytes;
             self.items.push_back(Item::Entry(committed));
@@ -240,7 +243,7 @@ mod tests {
         }
     }
 
-    /// What comes out, as text: `1 2 3` for entries, `4..9` for a range to be read from the log.
+    /// Drains the queue, and formats each batch as `1..3` for queued entries or `log 4..9` for a range in the log.
     fn drain(waiting: &mut Waiting, count: usize) -> Vec<String> {
         let mut out = Vec::new();
         while let Some(batch) = waiting.take(count) {

@@ -1,8 +1,8 @@
-//! What the Raft crate takes for its asynchronous runtime: the current environment.
+//! openraft's async runtime, implemented on the current environment.
 //!
-//! The Raft crate asks for a type and not for a value, so what it does is sent to the environment of the task that calls
-//! it. Its channels are the environment's; its watch is one of ours, which wakes in order where tokio's leaves that to
-//! chance.
+//! openraft takes its runtime as a type parameter, so each call is dispatched to the environment of the calling task.
+//! The channels are the environment's. The watch channel is a custom implementation, because it must wake tasks in a
+//! deterministic order and tokio's order is random.
 
 mod channels;
 mod instant;
@@ -25,11 +25,11 @@ use channels::{Mpsc, Mutex, Oneshot};
 use instant::Instant;
 use watch::Watch;
 
-/// The current environment as the Raft crate's runtime.
+/// An openraft runtime that dispatches to the current environment.
 #[derive(Debug)]
 pub struct Runtime(Infallible);
 
-/// A task that did not end as it should: it panicked, or its node stopped.
+/// The error for a task that panicked, or whose node stopped before it finished.
 #[derive(Debug)]
 pub struct TaskLost;
 
@@ -39,7 +39,7 @@ impl fmt::Display for TaskLost {
     }
 }
 
-/// The limit passed first.
+/// The error for an expired timeout.
 #[derive(Debug)]
 pub struct Elapsed;
 
@@ -49,7 +49,7 @@ impl fmt::Display for Elapsed {
     }
 }
 
-/// Gives what a task gives.
+/// A handle that resolves to the output of a spawned task.
 pub struct Joined<T>(oneshot::Receiver<T>);
 
 impl<T> Future for Joined<T> {
@@ -59,7 +59,7 @@ impl<T> Future for Joined<T> {
     }
 }
 
-/// A future that gets its turn before its limit.
+/// A future with a timeout. The future is polled before the timeout is checked.
 pub struct Limited<F> {
     future: Pin<Box<F>>,
     limit: BoxFuture<'static, ()>,
@@ -75,7 +75,7 @@ impl<F: Future> Future for Limited<F> {
     }
 }
 
-/// Draws from the current environment's chance.
+/// A random number generator that uses the current environment's source of randomness.
 pub struct Dice;
 
 impl rand::TryRng for Dice {
@@ -105,7 +105,7 @@ fn sleep_until(environment: &Environment, deadline: Instant) -> BoxFuture<'stati
     Box::pin(async move {
         loop {
             sleep.await;
-            // The pace may have changed meanwhile.
+            // The pace may have changed during the sleep.
             if pace.at(clock.now()) >= deadline.0 {
                 return;
             }
@@ -131,7 +131,7 @@ impl AsyncRuntime for Runtime {
         let (done, joined) = oneshot::channel();
         with_current(|environment| {
             environment.spawn("raft", async move {
-                // Whoever spawned it need not wait for it.
+                // The join handle may have been dropped.
                 done.send(future.await).ok();
             });
         });
@@ -152,7 +152,7 @@ impl AsyncRuntime for Runtime {
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Limited<F> {
         Limited {
             future: Box::pin(future),
-            // It limits only calls to other members.
+            // openraft uses this timeout only for calls to other members.
             limit: Self::sleep(duration * CALL_PATIENCE),
         }
     }
@@ -165,7 +165,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(_: &TaskLost) -> bool {
-        // A task is lost in no other way while its node runs.
+        // While the node runs, a panic is the only way for a task to be lost.
         true
     }
 

@@ -1,4 +1,4 @@
-//! Answers other members' Raft calls.
+//! Handles incoming Raft calls from other members.
 
 use std::io;
 
@@ -20,12 +20,12 @@ use crate::condition::Condition;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::room::{Purpose, Room};
 
-/// How many appends of one stream may wait for this node's log.
+/// Maximum number of append requests per stream that are queued for the local log.
 const APPENDS_WAITING: usize = 64;
-/// What a leader is told whose entries this node has no room for.
+/// The error that the leader receives if this node has no disk space for its entries.
 const DISK_FULL: &str = "the disk is full: no entries are taken until there is room";
 
-/// Answers other members' Raft calls.
+/// The handler for incoming Raft calls.
 #[derive(Clone)]
 pub struct PeerService {
     group: Group,
@@ -35,7 +35,7 @@ pub struct PeerService {
 }
 
 impl PeerService {
-    /// For a node's group.
+    /// Creates the handler for `group`.
     pub fn new(group: Group, condition: Condition, room: Room) -> PeerService {
         let succession = Succession::new(group.clone(), condition.clone());
         PeerService {
@@ -46,12 +46,12 @@ impl PeerService {
         }
     }
 
-    /// To be called when a connection that a member had opened has ended.
+    /// Handles the end of a connection that `member` had opened.
     pub fn lost(&self, member: NodeId, environment: &Environment) {
         self.succession.lost(member, environment);
     }
 
-    /// A node that has forgotten entries it had promised to keep has no voice before it holds them again.
+    /// Fails if this node has lost entries that it had acknowledged. It must not vote until it has them again.
     fn may_vote(&self) -> Result<(), String> {
         match self.condition.votes_from() {
             None => Ok(()),
@@ -61,10 +61,10 @@ impl PeerService {
         }
     }
 
-    /// Answers one call.
+    /// Handles one Raft call.
     ///
     /// # Errors
-    /// A text for the caller: nothing was done.
+    /// Returns a message for the caller. The call had no effect.
     pub async fn answer(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, String> {
         let raft = self.group.handle();
         let text = |error: &dyn std::fmt::Display| error.to_string();
@@ -79,7 +79,7 @@ impl PeerService {
             }
             Kind::Vote | Kind::PreVote => {
                 let request = codec::decode_vote(&body).map_err(|error| text(&error))?;
-                // A term probe is no election: it is not counted, and a node that may not vote responds too.
+                // A term probe is not an election. It is not counted, and a node that may not vote also responds to it.
                 if kind == Kind::PreVote && request.vote.leader_id.term == 0 {
                     let response = raft.pre_vote(request).await.map_err(|error| text(&error))?;
                     return Ok(codec::encode_vote_answer(&response));
@@ -131,10 +131,11 @@ impl PeerService {
         }
     }
 
-    /// Serves a stream of appends, whose first is at hand, until it ends: each answered when it is durable here, in order.
+    /// Serves a stream of append requests, starting with `first`, until the stream ends. Responses are sent in order,
+    /// each after its entries are durable.
     ///
     /// # Errors
-    /// The connection failed or garbage came; the connection must end.
+    /// Fails on an I/O error or a malformed frame, after which the connection must be closed.
     pub async fn append_stream(
         &self,
         first: Frame,
@@ -172,7 +173,7 @@ impl PeerService {
         };
         futures::pin_mut!(incoming, outgoing);
         match futures::future::select(incoming, outgoing).await {
-            // The caller sends no more: answer what is still under way.
+            // The leader has finished sending, so respond to the requests that are still in progress.
             futures::future::Either::Left((Ok(()), outgoing)) => outgoing.await,
             futures::future::Either::Left((Err(error), _)) => Err(error),
             futures::future::Either::Right((ended, _)) => ended,
@@ -180,11 +181,11 @@ impl PeerService {
     }
 }
 
-/// Whether this node has room for what its leader sends. What only shows that the leader lives needs none.
+/// Returns whether this node has enough disk space for an append request. Heartbeats are always accepted.
 fn has_room(room: &Room, request: &AppendEntriesRequest<Types>) -> bool {
     let is_relief = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(Payload(payload)) => Purpose::in_log(payload) == Purpose::Relief,
-        // Without them nobody leads who could make room.
+        // Without these entries, there would be no leader to free disk space.
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     };
     request.entries.is_empty()

@@ -1,8 +1,11 @@
-//! What the Raft crate takes for the state machine: a queue to our own applier, which it never waits for.
+//! The state machine that openraft sees: a non-blocking queue to the applier.
 //!
-//! Its worker is serial behind a bounded queue that its core awaits, so a slow or parked apply inside it would stop
-//! votes and replication. Therefore `apply` only hands entries on; no read trusts the crate's applied index. Snapshots are
-//! made beside it too: the crate is only told of those that lie on disk, and a node that needs one starts again with it.
+//! openraft's state machine worker is sequential, and the core waits on its bounded queue. A slow or parked apply
+//! inside that worker would therefore stop votes and replication. For this reason `apply` only enqueues entries, and
+//! reads never rely on openraft's applied index.
+//!
+//! Snapshots are also handled outside openraft. It is only told about snapshots that exist on disk, and a node installs
+//! a snapshot by restarting.
 
 use std::io;
 use std::sync::Arc;
@@ -19,17 +22,17 @@ use super::types::{LogId, StoredMembership, Types, to_log_id};
 use crate::checkpoint::MembersRow;
 use crate::snapshots::Keeper;
 
-/// The Raft crate's side of the queue.
+/// openraft's end of the apply queue.
 pub struct StateMachine {
     queue: Queue,
-    /// As of the last checkpoint: from there the Raft crate begins to apply.
+    /// The last entry in the checkpoint. openraft starts to apply after it.
     applied: Option<LogId>,
     membership: StoredMembership,
     keeper: Keeper,
 }
 
 impl StateMachine {
-    /// Beginning after `applied`.
+    /// Creates a state machine that resumes after `applied`.
     pub fn new(queue: Queue, applied: Option<LogId>, membership: StoredMembership, keeper: Keeper) -> StateMachine {
         StateMachine {
             queue,
@@ -81,12 +84,12 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Newest> {
-        // A failure here would stop the Raft crate for good: it is told of a snapshot only when there is one.
+        // An error would stop openraft permanently, so return a builder only if a snapshot exists.
         self.newest().ok().flatten().map(Newest)
     }
 
     async fn get_snapshot_builder(&mut self) -> Newest {
-        // Never called: the Raft crate asks `try_create_snapshot_builder`.
+        // Unreachable, because openraft calls `try_create_snapshot_builder` instead.
         Newest(SnapshotOf::<Types, Arc<Header>> {
             meta: SnapshotMetaOf::<Types>::default(),
             snapshot: Arc::new(Header::default()),
@@ -108,7 +111,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// The newest snapshot, which lies on disk already.
+/// A snapshot builder that returns the newest snapshot on disk.
 pub struct Newest(SnapshotOf<Types, Arc<Header>>);
 
 impl RaftSnapshotBuilder<Types> for Newest {

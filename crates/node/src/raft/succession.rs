@@ -1,4 +1,4 @@
-//! Seeks votes early once a leader's process has gone.
+//! Starts an election early when the leader's process has exited.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,17 +11,18 @@ use super::group::Group;
 use crate::condition::Condition;
 use crate::limits::{ELECTION_MS_MAX, SUCCESSION_ATTEMPTS, SUCCESSION_SPREAD_MS};
 
-/// Seeks votes early once a leader's process has gone.
+/// Starts an election early when the leader's process has exited.
 ///
-/// A system closes the connections of a process that ends, so its followers know at once; without this they would find out
-/// from its silence. Nothing that keeps a cluster safe or calm rests on it: nobody votes for another while the leader was
-/// heard within its lease (Raft dissertation, section 4.2.3), and votes before the election show whether it was. So a
-/// connection that ends while the leader lives changes nothing.
+/// The OS closes the connections of a process that exits, so the followers can detect the exit without waiting for an
+/// election timeout. Neither safety nor stability depends on this. A node does not vote for another candidate within
+/// the leader's lease (Raft dissertation, section 4.2.3), and the pre-vote checks that first. A connection that closes
+/// while the leader is alive therefore has no effect.
 #[derive(Clone)]
 pub(super) struct Succession {
     group: Group,
     condition: Condition,
-    /// A leader has several connections to a node, which end together.
+    /// Whether an attempt is in progress. The leader's connections to a node all close together, and only one attempt
+    /// should start.
     begun: Arc<AtomicBool>,
 }
 
@@ -35,7 +36,7 @@ impl Succession {
         }
     }
 
-    /// To be called when a connection that a member had opened has ended.
+    /// Handles the end of a connection that `member` had opened.
     pub(super) fn lost(&self, member: NodeId, environment: &Environment) {
         if self.group.leader() != Some(member) || self.begun.swap(true, Ordering::Relaxed) {
             return;
@@ -51,10 +52,10 @@ impl Succession {
         let lease = Duration::from_millis(ELECTION_MS_MAX);
         environment.sleep(environment.pace.stretch(lease)).await;
         for _ in 0..SUCCESSION_ATTEMPTS {
-            // Followers that all asked at the same moment would each vote for themselves.
+            // Add jitter. Followers that campaign simultaneously would each vote for themselves.
             let pause = Duration::from_millis(environment.chance.next_u64() % SUCCESSION_SPREAD_MS);
             environment.sleep(environment.pace.stretch(pause)).await;
-            // A node that was rebuilt does not vote yet, for itself neither.
+            // A rebuilt node must not vote yet, not even for itself.
             if self.group.leader() != Some(gone) || self.condition.votes_from().is_some() {
                 return;
             }

@@ -1,4 +1,4 @@
-//! The Raft crate's types as this node uses them, and how they map to ours.
+//! The openraft type configuration, and conversions to and from Seachange's types.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,7 +11,7 @@ use openraft::type_config::alias::{LogIdOf, VoteOf};
 use super::runtime::Runtime;
 
 openraft::declare_raft_types!(
-    /// What this node makes of the Raft crate: one leader a term, our own bytes as payload.
+    /// The openraft type configuration: one leader per term, and opaque bytes as the payload.
     pub Types:
         D = Payload,
         R = Applied,
@@ -27,7 +27,7 @@ pub type Entry = openraft::type_config::alias::EntryOf<Types>;
 pub type Membership = openraft::Membership<u64, BasicNode>;
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
 
-/// A machine entry in its encoded form: the Raft crate never looks inside.
+/// An encoded state machine entry, which is opaque to openraft.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload(pub Bytes);
 
@@ -43,23 +43,23 @@ impl fmt::Display for Payload {
     }
 }
 
-/// What our applier answers for one entry.
+/// The applier's result for one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
-    /// An entry of the machine.
+    /// The output of a state machine entry.
     Output(Output),
-    /// An entry of the Raft crate's own.
+    /// A blank or membership entry, which has no output.
     Nothing,
-    /// The node stopped, or could not tell.
+    /// The outcome is unknown, for example because the node stopped.
     Unknown(String),
 }
 
-/// Raft counts from 0, we from 1, so that 0 can mean "nothing yet".
+/// Converts an openraft index, which starts at 0, to an [`Index`], which starts at 1 so that 0 can mean "no entry".
 pub fn to_index(raft_index: u64) -> Index {
     Index(raft_index + 1)
 }
 
-/// The other way round; nothing for "nothing yet".
+/// Converts an [`Index`] to an openraft index. Returns `None` for index 0.
 pub fn from_index(index: Index) -> Option<u64> {
     index.0.checked_sub(1)
 }
@@ -76,7 +76,7 @@ pub fn from_log_id(id: &LogId) -> (Index, Term) {
     (to_index(id.index), Term(*id.leader_id))
 }
 
-/// Voters and learners of a membership.
+/// Returns the voters and the learners of a membership.
 pub fn members(membership: &Membership) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let voters = membership.voter_ids().map(NodeId).collect();
     let learners = membership.learner_ids().map(NodeId).collect();

@@ -1,4 +1,4 @@
-//! Changes of a table's rows, from its feed.
+//! Reads a table's row changes from its feed.
 
 use machine::codec::Codec;
 use machine::{
@@ -8,7 +8,7 @@ use machine::{
 use super::Reader;
 
 impl Reader {
-    /// Changes from an entry or an event on.
+    /// Reads changes, starting at an entry index or an event offset.
     pub(super) fn changes(&self, wanted: &WantedChanges) -> Result<ChangePage, ReadError> {
         let (application, table) = (&wanted.application, &wanted.table);
         let catalog = self.held.read().machine.catalog().clone();
@@ -17,7 +17,7 @@ impl Reader {
         };
         let stream = feed_of(application, table);
         let since = feed.since;
-        // Changes are missing between one time that it was on and the next.
+        // If the feed was disabled and enabled again, the changes in between are missing.
         if wanted.since.is_some_and(|wanted| wanted != since) {
             return Err(gone(table));
         }
@@ -58,7 +58,8 @@ impl Reader {
         })
     }
 
-    /// The first event of an entry, or of a later one: found by halves, since entries come in order.
+    /// Returns the offset of the first event whose entry is at or after `index`. It uses a binary search, because
+    /// events are in entry order.
     fn first_of(&self, stream: &str, table: &str, index: Index) -> Result<Offset, ReadError> {
         let extent = self.of_stream(stream, self.streams.read(stream, Offset(u64::MAX), 1))?;
         let Some(extent) = extent else {
@@ -70,7 +71,7 @@ impl Reader {
             event.map(|event| Ok(read(&event.value)?.index)).transpose()
         };
         let (mut low, mut high) = (extent.start.0, extent.end.0);
-        // Some of the first entry's changes may be trimmed, and all of those before are.
+        // The first retained entry may be partly trimmed, and all earlier entries are fully trimmed.
         if low > 0 && entry(low)?.is_none_or(|first| index <= first) {
             return Err(gone(table));
         }

@@ -2,20 +2,20 @@ use std::path::{Path, PathBuf};
 
 use store::snapshot::{SNAPSHOT_FILE, STREAMS_DIRECTORY};
 
-/// Where what comes from another node is put, within the data directory.
+/// The subdirectory of the data directory for files downloaded from another node.
 pub const INCOMING: &str = "incoming";
 
-/// A snapshot with those segments of streams that are not in place yet.
+/// A snapshot, together with the stream segments that are not in place yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bundle {
-    /// The snapshot's file.
+    /// Path of the snapshot file.
     pub snapshot: PathBuf,
-    /// A directory of segments, one directory for each stream.
+    /// The directory of segments, with one subdirectory per stream.
     pub streams: PathBuf,
 }
 
 impl Bundle {
-    /// The one that lies in `directory`.
+    /// Returns the paths of the bundle in `directory`.
     pub fn at(directory: &Path) -> Bundle {
         Bundle {
             snapshot: directory.join(SNAPSHOT_FILE),

@@ -1,4 +1,4 @@
-//! Takes a snapshot from another node, over a connection of its own.
+//! Downloads a snapshot from another node over a dedicated connection.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,21 +18,21 @@ use crate::limits::{
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::snapshots::Piece;
 
-/// Another node, to take a snapshot from.
+/// A connection to a node from which a snapshot can be downloaded.
 pub struct Source {
     environment: Environment,
     address: String,
     stream: Box<dyn Stream>,
 }
 
-/// How far the leader's log goes.
+/// The end of the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Front {
-    /// The leader.
+    /// The leader's id.
     pub leader: NodeId,
-    /// Its term.
+    /// The leader's term.
     pub term: Term,
-    /// Its last index.
+    /// The last index in the leader's log.
     pub last: Index,
 }
 machine::record!(Front { leader, term, last });
@@ -41,7 +41,7 @@ impl Source {
     /// Connects to the node at `address`.
     ///
     /// # Errors
-    /// A text that says why not.
+    /// Returns a message that describes the failure.
     pub async fn connect(environment: &Environment, address: &str, hello: &Hello) -> Result<Source, String> {
         let connected = crate::peer::connect(environment, address, hello).await;
         let (stream, _) = connected.map_err(|error| format!("{address}: {error}"))?;
@@ -75,34 +75,34 @@ impl Source {
         }
     }
 
-    /// How far the leader's log goes, if the other node leads.
+    /// Returns the end of the other node's log, if that node is the leader.
     ///
     /// # Errors
-    /// A text: mostly that it does not lead.
+    /// Fails if the call fails, most often because the node is not the leader.
     pub async fn front(&mut self) -> Result<Front, String> {
         let answer = self.call(Kind::Front, Vec::new(), PEER_CALL_TIMEOUT).await?;
         Front::from_bytes(&answer).map_err(|error| format!("{}: {error}", self.address))
     }
 
-    /// The peer address of the leader that the other node knows.
+    /// Returns the peer address of the leader that the other node knows.
     ///
     /// # Errors
-    /// A text: mostly that it knows none.
+    /// Fails if the call fails, most often because the node knows no leader.
     pub async fn who_leads(&mut self) -> Result<String, String> {
         let answer = self.call(Kind::WhoLeads, Vec::new(), PEER_CALL_TIMEOUT).await?;
         String::from_bytes(&answer).map_err(|error| format!("{}: {error}", self.address))
     }
 
-    /// Fetches a snapshot as of `at_least` or later, with the segments that `data` does not have, into `data`'s place for
-    /// what comes in, as long as that leaves the room that a node needs for its work. Blocks on the disk: run it on a
-    /// worker.
+    /// Downloads a snapshot at index `at_least` or later into the incoming directory of `data`, with the segments that
+    /// `data` lacks. Stops if the download would leave too little disk space for the node. It blocks on disk I/O, so
+    /// run it on a worker thread.
     ///
     /// # Errors
-    /// A text that says what went wrong; what was fetched is gone, and is fetched again at the next try.
+    /// Returns a message that describes the failure. The partial download is deleted, and the next attempt starts over.
     pub async fn bundle(&mut self, data: &Path, at_least: Index) -> Result<Header, String> {
         let fetched = self.fetch(data, at_least).await;
         if fetched.is_err() {
-            // The disk may be full of it. What cannot be removed is at the next try.
+            // The partial download may have filled the disk. If it cannot be deleted now, the next attempt deletes it.
             self.environment.disk.remove_dir_all(&data.join(INCOMING)).ok();
         }
         fetched
@@ -151,7 +151,7 @@ impl Source {
         Ok(header)
     }
 
-    /// Fetches one file: of a segment, as many bytes as count.
+    /// Downloads one file. For a segment, only the length that the snapshot specifies is downloaded.
     async fn file(
         &mut self,
         path: &Path,
@@ -185,7 +185,7 @@ impl Source {
     }
 }
 
-/// What a running node needs for its own work is left to it: its next write must not fail.
+/// Fails if another chunk would leave too little disk space for the running node's own writes.
 fn check_room(disk: &dyn Disk, path: &Path) -> Result<(), String> {
     let directory = path.parent().unwrap_or(path);
     match disk.free_bytes(directory) {
@@ -193,15 +193,15 @@ fn check_room(disk: &dyn Disk, path: &Path) -> Result<(), String> {
             "{}: {free} bytes are free on the disk, too few for a snapshot",
             path.display()
         )),
-        // Where the system cannot tell, the writes themselves will.
+        // If the query fails, continue. The writes will report a full disk themselves.
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
-/// Makes what was fetched durable by name, before anything relies on it.
+/// Syncs the directory entries of the downloaded files. Call this before recording that they are to be installed.
 ///
 /// # Errors
-/// The disk failed.
+/// Fails on an I/O error.
 pub fn settle(disk: &dyn Disk, data: &Path) -> Result<(), String> {
     let incoming = data.join(INCOMING);
     let synced = durable::sync_tree(disk, &incoming).and_then(|()| disk.sync_dir(data));

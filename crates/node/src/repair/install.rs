@@ -1,4 +1,4 @@
-//! Puts a snapshot in the place of what a data directory holds.
+//! Replaces the contents of a data directory with a snapshot.
 
 use std::sync::Arc;
 
@@ -18,29 +18,30 @@ use crate::checkpoint::own_rows;
 use crate::condition::{Condition, rebuild_remedy};
 use crate::limits::INSTALL_BATCH_BYTES;
 
-/// What becomes of the log.
+/// The handling of the existing log when a snapshot is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFate {
-    /// What it holds after the snapshot is kept, if it goes on from there.
+    /// Keep the entries after the snapshot, if they continue from it.
     Keep,
-    /// Nothing in it can be trusted. The node knows a term whose leader it has heard, and votes for no other in it.
+    /// Discard the whole log, which cannot be trusted. The vote is for the current leader, so that the node votes for
+    /// no other node in that term.
     Discard(Vote),
 }
 
-/// Opens the state in a directory.
+/// A function that opens the state backend in a directory.
 pub type OpenBackend = dyn Fn(&std::path::Path) -> Result<Arc<dyn Backend>, StateError> + Send + Sync;
 
-/// All that an installation works with.
+/// The dependencies of a snapshot installation.
 pub struct Site<'a> {
-    /// The world.
+    /// Clock, tasks and I/O.
     pub environment: &'a Environment,
-    /// The node's notes.
+    /// Access to the node's local metadata.
     pub condition: &'a Condition,
-    /// Whose directory it is.
+    /// The cluster and node that own the directory.
     pub identity: Identity,
-    /// How the log is kept.
+    /// Storage options for the log.
     pub log: LogOptions,
-    /// Opens the state.
+    /// Opens the state backend.
     pub backend: &'a OpenBackend,
 }
 
@@ -48,7 +49,7 @@ impl Site<'_> {
     /// Opens the log.
     ///
     /// # Errors
-    /// A text: of a log that cannot be trusted, with what a person can do about it.
+    /// Returns an error message, which includes advice for the operator if the log is corrupt.
     pub fn open_log(&self) -> Result<log::Opened, String> {
         let data = self.condition.data();
         let opened = Log::open(self.environment, &data.join("log"), self.identity, self.log);
@@ -65,11 +66,11 @@ impl Site<'_> {
     }
 }
 
-/// Puts the snapshot of `bundle` in the place of state and streams, and makes the log go on from there. When it returns,
-/// the notes ask for no repair any more. May be done again after a crash. Blocks.
+/// Replaces the state and the streams with the snapshot in `bundle`, and makes the log continue after it. On success,
+/// the pending repair is cleared. The call blocks, and is safe to repeat after a crash.
 ///
 /// # Errors
-/// A text that says what could not be done; nothing of what was there before is trusted less for it.
+/// Returns a message that describes the failure. A failure does not make the existing data any less reliable.
 pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<Header, String> {
     let (disk, data) = (&*site.environment.disk, site.condition.data());
     let reader = Reader::open(disk, &bundle.snapshot).map_err(|error| error.to_string())?;
@@ -87,7 +88,8 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
         ));
     }
     if let LogFate::Keep = fate {
-        // Before anything is changed: the log would be left with a gap, and what it holds after that is promised.
+        // Check before changing anything. An older snapshot would leave a gap before entries that this node has
+        // acknowledged.
         let purged = purged(site).await?;
         if header.index < purged {
             return Err(format!(
@@ -99,7 +101,7 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
     let before = site.condition.notes().generation;
     let generation = before + 1;
     let level = load_state(site, reader, generation)?;
-    // A binary that does not know it must not take the state for damaged.
+    // Record the level first, so that an older binary does not mistake the new state for corruption.
     identity::raise(disk, data, level).map_err(|error| error.to_string())?;
     let snapshots = Snapshots::open(site.environment.disk.clone(), &data.join("snapshots"));
     let snapshots = snapshots.map_err(|error| error.to_string())?;
@@ -109,19 +111,19 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
         notes.generation = generation;
         notes.repair = None;
     })?;
-    // Only now: up to here a crash begins again with the bundle as it was.
+    // Move the snapshot last, because a restart before this point needs the bundle to be intact.
     if bundle.snapshot != snapshots.path(header.index) {
         let adopted = snapshots.adopt(&bundle.snapshot, header.index);
         adopted.map_err(|error| error.to_string())?;
     }
-    // What is left of what was before is of no use; if it cannot be removed, it only takes room.
+    // The old files are no longer needed. If they cannot be deleted, they only waste disk space.
     disk.remove_dir_all(&site.condition.state_directory(before)).ok();
     disk.remove_dir_all(&data.join(INCOMING)).ok();
     info!(index = %header.index, "installed a snapshot");
     Ok(header)
 }
 
-/// The rows of the snapshot become the state of a generation of their own.
+/// Writes the snapshot's rows to a new state generation, and returns the snapshot's level.
 fn load_state(site: &Site<'_>, reader: Reader, generation: u64) -> Result<Level, String> {
     let disk = &*site.environment.disk;
     let directory = site.condition.state_directory(generation);
@@ -160,10 +162,10 @@ fn place_streams(site: &Site<'_>, snapshots: &Snapshots, bundle: &Bundle, header
     streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(|error| error.to_string())
 }
 
-/// Up to where this node's own log was purged.
+/// Returns the index up to which the local log has been purged.
 ///
 /// # Errors
-/// The log cannot be read.
+/// Fails if the log cannot be read.
 pub async fn purged(site: &Site<'_>) -> Result<Index, String> {
     let opened = site.open_log()?;
     let purged = opened.log.purged().map(|(index, _)| index).unwrap_or_default();
@@ -171,7 +173,7 @@ pub async fn purged(site: &Site<'_>) -> Result<Index, String> {
     Ok(purged)
 }
 
-/// Makes the log go on after the snapshot.
+/// Adjusts the log so that it continues after the snapshot.
 async fn continue_log(site: &Site<'_>, index: Index, term: Term, fate: LogFate) -> Result<(), String> {
     if let LogFate::Discard(_) = fate {
         let directory = site.condition.data().join("log");
@@ -179,8 +181,9 @@ async fn continue_log(site: &Site<'_>, index: Index, term: Term, fate: LogFate) 
     }
     let log = site.open_log()?.log;
     if log.term_at(index) != Some(term) {
-        // Either it has not come so far, or what it holds there and after it was never committed. What comes before is
-        // promised, and goes only with the purge that says that the snapshot holds it.
+        // Either the log is shorter than the snapshot, or its entries from that index on were never committed. Earlier
+        // entries were acknowledged, so they are removed only by the purge, which records that the snapshot covers
+        // them.
         if log.last().is_some_and(|(last, _)| last >= index) {
             wait_for(|done| log.truncate_after(index.0.checked_sub(1).map(Index), done)).await?;
         }
@@ -195,10 +198,10 @@ async fn continue_log(site: &Site<'_>, index: Index, term: Term, fate: LogFate) 
     Ok(())
 }
 
-/// Waits for what was asked of the log.
+/// Submits a log operation and waits for it to complete.
 ///
 /// # Errors
-/// The disk failed.
+/// Fails on an I/O error, or if the log has stopped.
 pub async fn wait_for(ask: impl FnOnce(log::Flushed)) -> Result<(), String> {
     let (done, waiting) = oneshot::channel();
     ask(Box::new(move |result| drop(done.send(result))));

@@ -1,8 +1,8 @@
-//! What is done to a data directory before a node serves from it: a snapshot that arrived is installed, and what cannot be
-//! trusted is rebuilt, from this node's own snapshot and log where they suffice, else from the others.
+//! Repairs a data directory before the node starts to serve. It installs a received snapshot, or rebuilds damaged data
+//! from the node's own snapshot and log if possible, and otherwise from the other members.
 //!
-//! Every step may be cut off by a crash and is done again at the next start: the notes say what is under way until it is
-//! done.
+//! A crash can interrupt any step. The local metadata records the pending repair until it is complete, so the next
+//! start repeats it.
 
 mod bundle;
 mod fetch;

@@ -1,4 +1,4 @@
-//! Rebuilds what a node cannot trust any more.
+//! Rebuilds a node's damaged data.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::Hello;
 use crate::snapshots::Keeper;
 
-/// Rebuilds state and streams, and with `all` the log too: from this node's own snapshot and log where they suffice, else
-/// from the other members, for as long as it takes until one of them gives a snapshot. Blocks.
+/// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they
+/// are sufficient. Otherwise, retries the other members until one of them provides a snapshot. This call blocks.
 ///
 /// # Errors
-/// A text: there is nobody to ask, the disk failed, or the log is to be kept and cannot be read.
+/// Fails if no other member is known, on an I/O error, or if the log must be kept but cannot be read.
 pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), String> {
     warn!(reason, "rebuilding this node's data");
     if !all && from_own(site).await? {
@@ -36,7 +36,8 @@ pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) ->
     }
     let mut told = String::new();
     loop {
-        // The log that is kept must go on from the snapshot: one from before its beginning would leave a gap.
+        // A retained log must continue from the snapshot. A snapshot from before the start of the log would leave a
+        // gap.
         let kept = match all {
             false => Some(purged(site).await?),
             true => None,
@@ -53,7 +54,8 @@ pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) ->
     }
 }
 
-/// From the newest snapshot that is sound, with the log after it; or from the whole log.
+/// Rebuilds from the newest local snapshot and the log after it, or from the complete log. Returns false if neither is
+/// possible.
 async fn from_own(site: &Site<'_>) -> Result<bool, String> {
     let (disk, data) = (&site.environment.disk, site.condition.data());
     let purged = purged(site).await?;
@@ -71,7 +73,7 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
                 install(site, &bundle, LogFate::Keep).await?;
                 return Ok(true);
             }
-            // They may be sound.
+            // An I/O error does not mean that the files are corrupt.
             (Err(error @ snapshot::Error::Disk { .. }), _) => return Err(error.to_string()),
             (_, Err(error @ streams::Error::Disk { .. })) => return Err(error.to_string()),
             (Ok(()), Ok(missing)) => warn!(segments = missing.len(), "segments of streams are damaged here"),
@@ -93,7 +95,7 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
     if disk.exists(&fresh).map_err(text)? {
         disk.remove_dir_all(&fresh).map_err(text)?;
     }
-    // A partly installed state must not reappear after the notes refer to its directory.
+    // A partly installed state must not reappear after the local metadata refers to its directory.
     disk.sync_dir(data).map_err(text)?;
     site.condition.note(|notes| {
         notes.generation = before + 1;
@@ -103,7 +105,8 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
     Ok(true)
 }
 
-/// With the log that goes on after `kept`, or without any.
+/// Rebuilds from another member's snapshot. If a purge index is given, the log after that index is kept. Otherwise the
+/// log is discarded.
 async fn from_peers(
     site: &Site<'_>,
     hello: &Hello,
@@ -114,8 +117,8 @@ async fn from_peers(
         Some(purged) => (LogFate::Keep, purged.max(Index(1))),
         None => {
             let front = front(site, hello, peers).await?;
-            // It may have promised to keep any entry up to here: until it holds them again, it must not vote as if it had
-            // never seen them.
+            // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those
+            // entries again.
             let from = site.condition.votes_from().unwrap_or_default().max(front.last);
             site.condition.note(|notes| notes.votes_from = Some(from))?;
             let vote = Vote {
@@ -150,7 +153,8 @@ async fn from_peer(
     install(site, &bundle, fate).await.map(drop)
 }
 
-/// From the leader, which may have joined after this node last knew who the others are.
+/// Returns the end of the leader's log. Follows the peers' leader hints, because the leader may have joined after this
+/// node last saved the members' addresses.
 async fn front(site: &Site<'_>, hello: &Hello, peers: &BTreeMap<NodeId, String>) -> Result<Front, String> {
     let mut addresses: Vec<String> = peers.values().cloned().collect();
     let mut why = Vec::new();

@@ -21,23 +21,23 @@ use crate::limits::{APPEND_BYTES_MAX, REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
 use crate::raft::Committed;
 use crate::repair::OpenBackend;
 
-/// How the node's own checkpoint is read. The store beneath writes where it is opened, so that happens on a copy.
+/// Options for reading the node's own checkpoint. The backend writes to its directory when it is opened, so a copy is
+/// opened instead.
 pub struct Checkpointed<'a> {
-    /// Opens the store.
+    /// Opens the state backend.
     pub backend: &'a OpenBackend,
     /// An empty directory for the copy.
     pub scratch: &'a Path,
 }
 
-/// The data directory of a node that does not run, or a copy that was taken off one that does, read without writing anything
-/// in it.
+/// Read-only access to the data directory of a stopped node, or to a copy taken from a running node.
 pub struct Archive {
     disk: Arc<dyn Disk>,
     identity: Identity,
     log: Log,
     files: Snapshots,
     witnesses: Witnesses,
-    /// The last entry that a copy has; zero for a node's own directory.
+    /// The last entry of a copy, or zero for a node's own directory.
     copied: Index,
     source: Source,
     warnings: Vec<String>,
@@ -45,7 +45,7 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Opens what lies in `data`. Without `checkpoint` the node's own checkpoint is left out. Blocks.
+    /// Opens the directory `data`. If `checkpoint` is `None`, the node's own checkpoint is not used. This call blocks.
     ///
     /// # Errors
     /// See [`Error`].
@@ -72,7 +72,8 @@ impl Archive {
         Ok(archive)
     }
 
-    /// Nothing is applied before it is durable in the log: a state from behind its end shows that it has lost some.
+    /// Verifies that the log reaches the checkpoint. Entries are durable before they are applied, so a later checkpoint
+    /// means that the log has lost entries.
     fn check_end(&self) -> Result<(), Error> {
         let last = self.log.last().map(|(last, _)| last).unwrap_or_default();
         let applied = self.witnesses.standing.as_ref().map(|standing| standing.applied);
@@ -84,7 +85,7 @@ impl Archive {
         }
     }
 
-    /// All of it but for the node's own checkpoint.
+    /// Opens everything except the node's own checkpoint.
     fn open_as(
         environment: &Environment,
         data: &Path,
@@ -98,7 +99,7 @@ impl Archive {
             std::io::ErrorKind::WouldBlock => Error::InUse(data.to_owned()),
             _ => Error::Unreadable(format!("{}: {error}", data.display())),
         })?;
-        // It makes the next segment ready ahead of time, in memory here: a small one will do.
+        // The log preallocates its next segment. That happens in memory during replay, so use the smallest size.
         let options = LogOptions {
             segment_bytes: LOG_SEGMENT_BYTES_MIN,
             ..LogOptions::default()
@@ -134,32 +135,33 @@ impl Archive {
         }
     }
 
-    /// An entry of which the node that was copied said its digest, and that lies behind `applied`.
+    /// Returns the last index at which the copied node reported its digest, if it is after `applied`.
     #[must_use]
     pub fn said_behind(&self, applied: Index) -> Option<Index> {
         let mut said = self.witnesses.said.keys().rev();
         said.next().filter(|said| **said > applied).copied()
     }
 
-    /// Whose it is.
+    /// Returns the id of the node that the data belongs to.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.identity.node
     }
 
-    /// Of which cluster.
+    /// Returns the cluster's id.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.identity.cluster
     }
 
-    /// What could not be used, for people.
+    /// Returns warnings about files that could not be used.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// The last entry that is known to be committed: noted as such, or part of a state that lies here.
+    /// Returns the last entry that is known to be committed, because the log records it as committed or a stored state
+    /// includes it.
     #[must_use]
     pub fn committed(&self) -> Index {
         let last = self.log.last().map(|(last, _)| last).unwrap_or_default();
@@ -173,7 +175,7 @@ impl Archive {
         known.unwrap_or_default().min(last)
     }
 
-    /// As of which entries there are states from which the log goes on, oldest first; zero: from its beginning.
+    /// Returns the indexes from which a replay can start, oldest first. Zero means the beginning of the log.
     fn starts(&self) -> Vec<Index> {
         let purged = self.log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let nothing = (purged == Index(0)).then_some(Index(0));
@@ -185,8 +187,8 @@ impl Archive {
             .collect()
     }
 
-    /// Begins with the oldest state there is; where only what follows is to be seen, with the newest from before `from`.
-    /// It goes on to `to`, or as far as is known to be committed. Blocks.
+    /// Starts a replay from the oldest available state, or from the newest state before `from` if that is given. The
+    /// replay runs up to `to`, or to the last entry known to be committed. This call blocks.
     ///
     /// # Errors
     /// See [`Error`].
@@ -212,7 +214,8 @@ impl Archive {
         Ok(replay)
     }
 
-    /// What is passed by: decided behind the entry, perhaps behind the last one to be replayed.
+    /// Collects all skip decisions up to `committed`. A decision follows its entry, and may be after the last entry to
+    /// replay.
     fn skips(&self, start: Index, committed: Index) -> Result<Skips, Error> {
         let mut skips = Skips::new();
         let mut next = start.next();
@@ -223,7 +226,7 @@ impl Archive {
             };
             next = last.next();
             for record in records {
-                // One that cannot be read is told of by whoever comes to it, which a replay that ends before need not.
+                // Ignore a record that cannot be decoded. The replay reports it if it reaches that entry.
                 let decided = Committed::read(record).ok();
                 if let Some((by, skip)) = decided.and_then(|entry| Some((entry.index, entry.skip()?))) {
                     skips.entry(skip.entry).or_insert((by, skip));
@@ -251,7 +254,7 @@ impl Archive {
         Ok(backend)
     }
 
-    /// What a replay of all of it will be compared with, without the reports in the log.
+    /// Returns the number of digests that a full replay is compared with, not counting the reports in the log.
     #[must_use]
     pub fn witnesses(&self) -> usize {
         let Witnesses {
@@ -264,7 +267,7 @@ impl Archive {
 }
 
 impl Replay {
-    /// What was loaded must be what its header says.
+    /// Verifies that the loaded state matches the digest in the snapshot's header.
     fn prove_start(&self, snapshot: &Path) -> Result<(), Error> {
         let says_otherwise = |proof: &Proof| proof.witness == Witness::Snapshot && !proof.is_equal();
         match self.proofs_here().into_iter().find(says_otherwise) {
@@ -279,11 +282,11 @@ impl Replay {
     }
 }
 
-/// The state to begin with, of those as of `starts`, oldest first: the oldest; where only what follows is to be seen, the
-/// newest from before `from`. None where there is none at all.
+/// Selects the state from which to replay. `starts` lists the available indexes, oldest first. Returns the oldest, or
+/// the newest before `from` if that is given. Returns `None` if `starts` is empty.
 ///
 /// # Errors
-/// [`Error::NotCommitted`] for an entry behind `committed`, [`Error::TooOld`] for one from before all states.
+/// [`Error::NotCommitted`] for an entry after `committed`, or [`Error::TooOld`] for an entry before all states.
 pub fn start(
     starts: &[Index],
     committed: Index,
@@ -299,7 +302,7 @@ pub fn start(
     };
     let first_seen = [from, to].into_iter().flatten().min();
     match (from, first_seen) {
-        // A state as of the very entry at which to stop is good enough; to see an entry takes one from before it.
+        // A state at the entry at which to stop is sufficient, but replaying an entry requires a state from before it.
         (_, Some(seen)) if from.is_some_and(|from| oldest >= from) || oldest > seen => {
             Err(Error::TooOld { wanted: seen, oldest })
         }
@@ -310,7 +313,7 @@ pub fn start(
     }
 }
 
-/// Whose log and snapshots lie in a directory, and a copy's where it is one.
+/// Returns the cluster and node that a data directory or a copy belongs to.
 fn whose(disk: &(dyn Disk + 'static), data: &Path, copied: Option<&Copied>) -> Result<Identity, Error> {
     if let Some(copied) = copied {
         return Ok(Identity {
@@ -326,7 +329,8 @@ fn whose(disk: &(dyn Disk + 'static), data: &Path, copied: Option<&Copied>) -> R
     })
 }
 
-/// The headers of snapshots; of one that cannot be read, a warning. A copy has only the one that it begins with.
+/// Reads the snapshot headers. An unreadable snapshot produces a warning, except in a copy, which has only its starting
+/// snapshot.
 fn headers(
     disk: &dyn Disk,
     files: &Snapshots,
@@ -344,7 +348,7 @@ fn headers(
     Ok(headers)
 }
 
-/// Where the node itself stood at its last checkpoint.
+/// Reads the applied index, digest and stream offsets of the node's last checkpoint.
 fn standing(
     real: &dyn Disk,
     condition: &Condition,
@@ -366,12 +370,12 @@ fn standing(
     let copy = checkpoint.scratch.join("state");
     copy_directory(real, &directory, &copy).map_err(text)?;
     let read = (checkpoint.backend)(&copy).map_err(|error| match error {
-        // Where the copy of it lies helps nobody.
+        // Omit the path of the temporary copy from the message.
         state::Error::Damaged { detail, .. } | state::Error::Store { detail, .. } => detail,
         state::Error::Format(error) => error.to_string(),
     });
     let read = read.and_then(|backend| Standing::of(&*backend.view()).map_err(|error| error.to_string()));
-    // It is one witness among several, and the log can be replayed without it.
+    // The checkpoint is only one of several references, so the log can be replayed without it.
     Ok(read.unwrap_or_else(|error| {
         let at = directory.display();
         warnings.push(format!("the node's own checkpoint in {at} is left out: {error}"));

@@ -1,20 +1,20 @@
 use machine::{Code, Contract, Manifest};
 
-/// A version that is tried on what was, and was perhaps never in the log.
+/// An application version to run on past commands. It may never have been deployed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
-    /// As the log would have it.
+    /// The manifest, as it would appear in the log.
     pub manifest: Manifest,
-    /// What it promises beside that.
+    /// The version's contract, which supplements the manifest.
     pub contract: Contract,
-    /// How the log would name its code.
+    /// The reference to the code, as it would appear in the log.
     pub code: Code,
-    /// The module's bytes, where it is one.
+    /// The module's bytes, for a WebAssembly version.
     pub module: Option<Vec<u8>>,
 }
 
 impl Candidate {
-    /// A version that is linked in, and promises nothing beside its manifest.
+    /// Creates a candidate for a native version with an empty contract.
     #[must_use]
     pub fn native(manifest: Manifest) -> Candidate {
         Candidate {

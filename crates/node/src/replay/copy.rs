@@ -1,5 +1,5 @@
-//! A directory with what a running node gives of itself, written so that [`Archive`](super::Archive) opens it: first the
-//! snapshot to begin with, then the log from there on, and last the note without which it is nothing.
+//! Writes a copy of a running node's data to a directory that [`Archive`](super::Archive) can open. The starting
+//! snapshot is written first, then the log after it, and finally the marker file that makes the copy valid.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ use crate::repair::wait_for;
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 
-/// The snapshot with which a copy begins, on its way.
+/// The first phase of a copy, which receives the starting snapshot.
 pub struct SnapshotCopy {
     environment: Environment,
     directory: PathBuf,
@@ -28,7 +28,7 @@ pub struct SnapshotCopy {
     bytes: u64,
 }
 
-/// The log behind it, on its way.
+/// The second phase of a copy, which receives the log after the snapshot.
 pub struct LogCopy {
     environment: Environment,
     directory: PathBuf,
@@ -38,7 +38,8 @@ pub struct LogCopy {
 }
 
 impl SnapshotCopy {
-    /// Begins with the snapshot as of `start` in a directory that is made if need be; zero: with the first entry. Blocks.
+    /// Starts a copy in `directory`, which is created if necessary. `start` is the index of the snapshot, or zero to
+    /// start with the first entry. This call blocks.
     ///
     /// # Errors
     /// See [`Error`].
@@ -71,13 +72,13 @@ impl SnapshotCopy {
         })
     }
 
-    /// Bytes that have come.
+    /// Returns the number of bytes received so far.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Takes the next piece of the snapshot. Blocks.
+    /// Appends the next chunk of the snapshot. This call blocks.
     ///
     /// # Errors
     /// See [`Error`].
@@ -89,10 +90,10 @@ impl SnapshotCopy {
         Ok(())
     }
 
-    /// The snapshot has arrived: the log goes on behind it. Blocks.
+    /// Finishes the snapshot, and returns the writer for the log after it. This call blocks.
     ///
     /// # Errors
-    /// What arrived is not that snapshot; see [`Error`].
+    /// Fails if the received data is not the requested snapshot. See [`Error`].
     pub async fn end(self) -> Result<LogCopy, Error> {
         let (disk, directory) = (&self.environment.disk, &self.directory);
         let mut before = None;
@@ -132,16 +133,16 @@ impl SnapshotCopy {
 }
 
 impl LogCopy {
-    /// The entry that comes next.
+    /// Returns the index of the next expected entry.
     #[must_use]
     pub fn next(&self) -> Index {
         self.next
     }
 
-    /// Takes the next page of entries, up to `last`. Blocks.
+    /// Appends the next page of entries, none of which may be after `last`. This call blocks.
     ///
     /// # Errors
-    /// They are not those that come next; see [`Error`].
+    /// Fails if the page does not contain the expected entries. See [`Error`].
     pub async fn put(&mut self, page: &Bytes, last: Index) -> Result<(), Error> {
         let records = read_page(page).map_err(|error| Error::Copy(error.to_string()))?;
         let mut next = self.next;
@@ -165,12 +166,12 @@ impl LogCopy {
         Ok(())
     }
 
-    /// The log has arrived up to `last`: the directory is a copy from now on, with what the node said of its digest.
+    /// Completes the copy after the log has been received up to `last`, and stores the digests that the node reported.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn end(self, last: Index, said: Vec<Said>) -> Result<(), Error> {
-        // A log that ends at its purge holds nothing whose term it knows.
+        // If the log ends at its purge point, it has no entry whose term could be recorded.
         if let Some((_, term)) = self.log.last().filter(|(index, _)| *index == last) {
             let noted = self.log.save_committed(Some((last, term)));
             noted.map_err(failed(&self.directory))?;
@@ -186,12 +187,12 @@ impl LogCopy {
     }
 }
 
-/// Removes what a copy that came to no end has left in a directory. Blocks.
+/// Deletes the files of an incomplete copy from `directory`. This call blocks.
 ///
 /// # Errors
-/// The disk failed.
+/// Fails on an I/O error.
 pub fn discard(disk: &dyn Disk, directory: &Path) -> std::io::Result<()> {
-    // First what makes a copy of the rest.
+    // Delete the marker file first, so that the remaining files are never mistaken for a valid copy.
     let note = directory.join(copied::COPIED_FILE);
     for note in [note.with_extension("new"), note] {
         if disk.exists(&note)? {

@@ -3,7 +3,7 @@ use std::path::PathBuf;
 use machine::Index;
 use store::{format, log, snapshot, state};
 
-/// Whose files something is read from: what can be done where one is damaged depends on it.
+/// The origin of the files being read, which determines the advice if one of them is corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     /// The data directory of a node.
@@ -14,56 +14,56 @@ pub enum Source {
     Recording,
 }
 
-/// Why a data directory cannot be replayed.
+/// An error that prevents or stops a replay.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A node runs there.
+    /// A running node has locked the directory.
     #[error("{0} belongs to a node that runs: stop it, or copy the directory and replay the copy")]
     InUse(PathBuf),
-    /// It holds no node's data.
+    /// The directory does not contain a node's data.
     #[error(
         "{0} is no data directory of a node, and no whole copy of one: name the directory that was given to `seachange serve \
          --data`, or to `seachange replay --from URL --keep`"
     )]
     NoNode(PathBuf),
-    /// A file is damaged, or gone.
+    /// A file is corrupt or missing.
     #[error("{what}")]
     Damaged {
-        /// Whose it is.
+        /// The origin of the file.
         whose: Source,
-        /// Which, where, and what is wrong.
+        /// A description of the file and the problem.
         what: String,
     },
-    /// It cannot be read.
+    /// The data cannot be read.
     #[error("{0}")]
     Unreadable(String),
-    /// What a running node gave cannot be used, or not be written.
+    /// The data received from a running node is unusable.
     #[error("the copy cannot be made: {0}")]
     Copy(String),
     /// The directory of a copy cannot be written.
     #[error("the copy cannot be written: {0}")]
     CopyDisk(String),
-    /// Some of a copy is missing.
+    /// Part of a copy is missing.
     #[error("the copy is not whole: it goes up to entry {last}, and its log in {} ends at entry {here}", log.display())]
     NotWhole {
-        /// Where its log lies.
+        /// The directory of the copy's log.
         log: PathBuf,
-        /// The last entry that it has had.
+        /// The last entry that the copy should contain.
         last: Index,
-        /// The last that is here.
+        /// The last entry that the copy contains.
         here: Index,
     },
-    /// Nothing is left from which replay could begin.
+    /// No retained state is old enough for the requested range.
     #[error(
         "no state from before entry {wanted} is left here: the oldest from which the log goes on is as of entry {oldest}"
     )]
     TooOld {
-        /// The first entry that was to be seen.
+        /// The first requested entry.
         wanted: Index,
-        /// As of which entry there is a state.
+        /// Index of the oldest available state.
         oldest: Index,
     },
-    /// The log was purged, and no snapshot is left from which it goes on.
+    /// The log was purged, and no snapshot covers the purged entries.
     #[error(
         "the log begins with entry {0}, and no snapshot from before it is left: copy a directory that has one, or restore a \
          backup"
@@ -75,25 +75,25 @@ pub enum Error {
          behind is hearsay"
     )]
     NotCommitted {
-        /// What was asked for.
+        /// The requested entry.
         wanted: Index,
-        /// How far it is known.
+        /// The last entry that is known to be committed.
         committed: Index,
     },
-    /// An entry cannot be applied here.
+    /// An entry cannot be applied during the replay.
     #[error("entry {index} cannot be applied here: {reason}")]
     Stopped {
-        /// Which.
+        /// Index of the entry.
         index: Index,
-        /// What and why.
+        /// Description of the failure.
         reason: String,
     },
-    /// A version that is to be tried cannot be.
+    /// The candidate version cannot be activated.
     #[error("the version to be tried cannot take over behind entry {index}: {reason}")]
     Refused {
-        /// Where.
+        /// The entry after which the version was to become active.
         index: Index,
-        /// Why.
+        /// Description of the failure.
         reason: String,
     },
 }
@@ -103,7 +103,7 @@ impl Error {
         Error::Unreadable(error.to_string())
     }
 
-    /// A node's file, unless [`Error::of`] says otherwise.
+    /// Creates an [`Error::Damaged`] for a node's file. Use [`Error::of`] to change the origin.
     pub(super) fn damaged(error: impl std::fmt::Display) -> Error {
         Error::Damaged {
             whose: Source::Node,
@@ -111,7 +111,7 @@ impl Error {
         }
     }
 
-    /// The same, of files that are whose it says.
+    /// Sets the origin of an [`Error::Damaged`], and returns other errors unchanged.
     pub(super) fn of(self, whose: Source) -> Error {
         match self {
             Error::Damaged { what, .. } => Error::Damaged { whose, what },

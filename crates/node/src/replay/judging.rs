@@ -1,5 +1,5 @@
-//! Whether what a version makes of a recording is what its manifest says: differences that it declares, and events that come
-//! down to those of before. A rehearsal judges in the same way.
+//! Decides whether a version's results on a recording are acceptable. A difference is acceptable if the manifest
+//! declares it, or if the new events downcast to the recorded ones. Rehearsals apply the same rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use machine::{
 use super::tables::{RowDiffers, RowRead};
 use super::{EmittedEvent, Error, EventsDiffer, OutcomesDiffer};
 
-/// Judges for one version.
+/// Evaluates the differences for one candidate version.
 pub(super) struct Judging {
     judge: Judge,
     /// Runs downcasts.
@@ -23,7 +23,7 @@ pub(super) struct Judging {
 }
 
 impl Judging {
-    /// For a version that promises that, and what runs its programs.
+    /// Creates a checker for a version with `contract`. `transform` is the version that runs the contract's programs.
     pub(super) fn of(registry: &Registry, contract: &Contract, transform: Option<&ApplicationVersion>) -> Judging {
         Judging {
             judge: Judge::new(registry),
@@ -33,7 +33,7 @@ impl Judging {
         }
     }
 
-    /// Whether an answer is as it was, or as it is meant to be.
+    /// Returns whether a differing outcome is acceptable.
     pub(super) fn approves_answer(&mut self, differs: &OutcomesDiffer) -> Result<bool, Error> {
         let end = |outcome: &Outcome| End {
             outcome: outcome.clone(),
@@ -46,8 +46,8 @@ impl Judging {
         )
     }
 
-    /// Whether the events of an entry with those commands are as they were, or as they are meant to be: in the version in which
-    /// they are emitted now, or brought down to one of before. A recording does not say which command emitted what.
+    /// Returns whether an entry's differing events are acceptable, either in their current version or downcast to an
+    /// earlier one. A recording does not say which command emitted an event, so each of `commands` is tried.
     pub(super) fn approves_events(&mut self, differs: &EventsDiffer, commands: &BTreeSet<&str>) -> Result<bool, Error> {
         let version = self.contract.events.version_of(&differs.stream);
         for to in (EVENT_VERSION_FIRST..=version).rev() {
@@ -64,7 +64,7 @@ impl Judging {
         Ok(false)
     }
 
-    /// Whether a row is at the end as it was, or as it is meant to be. No single command wrote it.
+    /// Returns whether a row that differs at the end is acceptable. The row is not attributed to any command.
     pub(super) fn approves_row(&mut self, index: Index, table: &str, row: &RowDiffers) -> Result<bool, Error> {
         let end = |read: &RowRead| {
             let document = match read {
@@ -97,7 +97,7 @@ impl Judging {
         self.judge.approves(&trial).map_err(|stop| stopped(index, &stop))
     }
 
-    /// The events that came, in that earlier version; none where nothing brings them there.
+    /// Returns the candidate's events downcast to version `to`, or `None` if no downcast succeeds.
     fn brought_down(
         &mut self,
         differs: &EventsDiffer,

@@ -1,7 +1,7 @@
-//! Replay: the log of a node that does not run, applied again in memory by the real machine and the real host.
+//! Offline replay, which applies a node's log again in memory with the production state machine and host.
 //!
-//! It proves that it comes to what production came to, shows where the rules changed, and can ask what another version
-//! would have made of the same commands. It writes nothing where it reads.
+//! Replay verifies that it reaches the same digests as production, shows where application versions changed, and can
+//! run the same commands with a different version. It never modifies its input.
 
 mod archive;
 mod candidate;

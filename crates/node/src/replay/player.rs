@@ -13,7 +13,7 @@ use store::state::{Backend, MemoryBackend, State, Write};
 use super::{Candidate, Error};
 use crate::limits::REPLAY_LOAD_ROWS;
 
-/// A machine over rows in memory, with all that it needs to apply entries.
+/// An in-memory state machine, with everything that it needs to apply entries.
 pub(super) struct Player {
     pub registry: Registry,
     pub machine: Machine,
@@ -23,20 +23,20 @@ pub(super) struct Player {
     skips: Arc<Skips>,
 }
 
-/// Entries that are passed by, each with the decision and where it stands.
+/// The entries to skip, each with the index and contents of its skip decision.
 pub(super) type Skips = BTreeMap<Index, (Index, SkipEntry)>;
 
 /// An entry's output, and its events with their streams.
 pub(super) type Played = (Output, Vec<(String, Event)>);
 
 impl Player {
-    /// The machine as its rows say.
+    /// Creates a player by loading the state machine from `state`.
     pub fn over(registry: &Registry, state: State) -> Result<Player, StateError> {
         let machine = Machine::load(&state)?;
         Ok(Player::of(registry, machine, state))
     }
 
-    /// A machine over rows that say nothing of it.
+    /// Creates a player from a state machine that is not stored in `state`.
     pub fn of(registry: &Registry, machine: Machine, state: State) -> Player {
         Player {
             registry: registry.clone(),
@@ -48,7 +48,7 @@ impl Player {
         }
     }
 
-    /// A second one as of the same entry, over rows of its own.
+    /// Returns an independent copy of the player at the same index.
     pub fn fork(&mut self) -> Result<Player, Error> {
         self.machine.save(&mut EntryTxn::new(&mut self.state));
         if let Some(checkpoint) = self.state.freeze() {
@@ -74,12 +74,12 @@ impl Player {
         Ok(fork)
     }
 
-    /// Passes by what the log says is to be passed by.
+    /// Sets the entries to skip.
     pub fn skip(&mut self, skips: Skips) {
         self.skips = Arc::new(skips);
     }
 
-    /// Applies an entry; makes code ready first where the machine waits for it.
+    /// Applies an entry. If the state machine parks, prepares the required code and tries once more.
     pub fn apply(&mut self, index: Index, payload: &[u8]) -> Result<Played, Error> {
         let stopped = |reason: String| Error::Stopped { index, reason };
         match self.apply_once(index, payload) {
@@ -114,7 +114,7 @@ impl Player {
         Ok((output, txn.into_events().collect()))
     }
 
-    /// Makes every version ready that is not, and says of each one that cannot be why.
+    /// Prepares every required version that is not ready. Returns an error message for each version that fails.
     fn prepare(&self) -> Result<Vec<String>, StateError> {
         let mut unprepared = Vec::new();
         for version in self.machine.catalog().needed() {
@@ -134,7 +134,8 @@ impl Player {
         Ok(unprepared)
     }
 
-    /// Lets a version answer from the next entry on. Gives what an upgrade to it would be refused for.
+    /// Activates a version from the next entry on, without an upgrade. Returns the reasons for which a real upgrade to
+    /// it would be refused.
     pub fn force(&mut self, candidate: &Candidate) -> Result<Vec<Decision>, Error> {
         let has_programs = candidate.contract.programs().next().is_some();
         if has_programs && self.machine.catalog().in_force(TRANSFORM).is_none() {
@@ -155,7 +156,7 @@ impl Player {
         let refused = |reason: String| Error::Refused { index, reason };
         let ready = self.registry.prepare(manifest, code, module.as_deref());
         ready.map_err(|error| refused(error.to_string()))?;
-        // Those that wrote the rows that are here convert them no longer, and must be ready all the same.
+        // The versions that wrote the existing rows no longer convert them, but must still be ready.
         self.prepare()?;
         let forced = self
             .machine
@@ -169,7 +170,7 @@ impl Player {
         Ok(forced)
     }
 
-    /// Puts the rows that are there into the indexes that a version needs which was not planned.
+    /// Builds the indexes that a forced version needs from the existing rows.
     fn fill_indexes(&mut self, application: &str) -> Result<(), Stop> {
         let mut txn = EntryTxn::new(&mut self.state);
         let mut world = World {
@@ -182,22 +183,22 @@ impl Player {
         self.machine.fill_forced(application, &mut world)
     }
 
-    /// Answers a read.
+    /// Serves a read.
     pub fn read(&mut self, read: &Read) -> Result<ReadValue, ReadError> {
-        // A version that has answered nothing since the start was never asked for.
+        // A version that has not been called since the replay started is not prepared yet.
         self.prepare()
             .map_err(|error| ReadError::Unavailable(error.to_string()))?;
         self.machine
             .read(read, &self.state, &mut self.applications, &mut self.converter)
     }
 
-    /// Answers a read of this machine's version over another's rows.
+    /// Serves a read with this state machine's version on the rows of another `state`.
     pub fn read_over(&mut self, read: &Read, state: &State) -> Result<ReadValue, ReadError> {
         self.machine
             .read(read, state, &mut self.applications, &mut self.converter)
     }
 
-    /// Ends the instances of what was read.
+    /// Releases the application instances that reads have used.
     pub fn end_reads(&mut self) {
         self.applications.end_entry();
         self.converter.end_entry();

@@ -1,4 +1,4 @@
-//! Who says what the digest was in production.
+//! The production digests against which a replay is verified.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,52 +6,53 @@ use std::fmt;
 use machine::{Index, NodeId, Standing, StateDigest};
 use store::snapshot::Header;
 
-/// All that say what the digest was, but for the reports in the log.
+/// All sources of production digests, except the reports in the log.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Witnesses {
     /// The headers of snapshots.
     pub snapshots: BTreeMap<Index, Header>,
-    /// Where the node itself stood at its last checkpoint.
+    /// The metadata of the node's last checkpoint.
     pub standing: Option<Standing>,
-    /// What the node said when it was copied.
+    /// The digests that the node reported when it was copied.
     pub said: BTreeMap<Index, StateDigest>,
 }
 
-/// Who says so.
+/// The source of a production digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Witness {
-    /// A node, in the log: of its digest before a mark.
+    /// A node's report in the log of its digest before a mark.
     Node {
-        /// Which node.
+        /// The reporting node.
         node: NodeId,
-        /// In which entry.
+        /// Index of the entry that contains the report.
         reported: Index,
     },
     /// The header of a snapshot.
     Snapshot,
     /// The node's own checkpoint.
     Checkpoint,
-    /// The node itself, when it was copied while it ran.
+    /// The running node's response when it was copied.
     Asked,
 }
 
-/// A digest of production beside the one that replay came to.
+/// A comparison of a production digest with the replay's digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Proof {
-    /// As of which entry; of a node's report: before which.
+    /// The index at which the digests apply. For a node's report, they apply before this entry.
     pub index: Index,
-    /// Who says so.
+    /// The source of the production digest.
     pub witness: Witness,
-    /// Production's.
+    /// The production digest.
     pub theirs: StateDigest,
-    /// Replay's.
+    /// The replay's digest.
     pub ours: StateDigest,
-    /// Whether the streams end where they did. A node's report does not speak of them, but the digest does.
+    /// Whether the streams have the same end offsets. It is true for sources without offsets, such as a node's report,
+    /// whose digest covers the events.
     pub streams_equal: bool,
 }
 
 impl Proof {
-    /// Whether replay came to what production had.
+    /// Returns whether the replay matches production.
     #[must_use]
     pub fn is_equal(&self) -> bool {
         self.theirs == self.ours && self.streams_equal

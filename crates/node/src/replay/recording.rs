@@ -1,4 +1,4 @@
-//! Recordings: commands of one application with what came of them, to be held against another version of it.
+//! Recordings: one application's commands with their results, for testing another version of that application.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -22,19 +22,20 @@ use super::what_if::{differing_events, emitted};
 use super::{Candidate, EmittedEvent, Error, EventsDiffer, OutcomesDiffer, Replay, Source, Step};
 use crate::limits::{RECORDING_BYTES_MAX, REPLAY_LOAD_ROWS};
 
-/// Commands of one application, what they were given over, and what came of them. It holds payloads and documents.
+/// One application's commands, with the rows before and after them and their results. It contains payloads and
+/// documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recording {
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// As of which entry the rows before it are.
+    /// Index at which the initial rows were captured.
     pub start: Index,
     pub(super) time: TimeMs,
-    /// The version in force at the start, and at the end.
+    /// The active versions at the start and at the end.
     pub versions: (Version, Version),
     pub(super) tables: BTreeMap<String, TableId>,
     pub(super) rows: Vec<RecordedRow>,
-    /// The entries in which it has commands.
+    /// The entries that contain commands for the application.
     pub entries: Vec<RecordedEntry>,
     pub(super) rows_after: Vec<RecordedRow>,
 }
@@ -49,7 +50,7 @@ record!(Recording {
     rows_after
 });
 
-/// A row as it lay in the state.
+/// A row in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RecordedRow {
     pub table: TableId,
@@ -64,18 +65,18 @@ record!(RecordedRow {
     document
 });
 
-/// The commands of one entry, and what came of them.
+/// The commands of one entry, with their results.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordedEntry {
-    /// Where it stood.
+    /// Index of the entry.
     pub index: Index,
-    /// Its time in the log.
+    /// Log time of the entry.
     pub time: TimeMs,
-    /// Its commands; where one is of another application, or a repeat, an empty one holds its place.
+    /// The entry's commands. A command for another application, or a retry, is replaced by an empty placeholder.
     pub requests: Vec<Request>,
-    /// What came of each.
+    /// The outcome of each command.
     pub outcomes: Vec<Outcome>,
-    /// The application's events, in their order in each stream.
+    /// The application's events, in order within each stream.
     pub events: Vec<EmittedEvent>,
 }
 record!(RecordedEntry {
@@ -86,31 +87,31 @@ record!(RecordedEntry {
     events
 });
 
-/// As a recording lies in a file of format 1.
+/// File format 1, which does not include callers.
 const RECORDING_1: Format = Format { number: 1, ..RECORDING };
 
-/// As it lies in a file of format 2.
+/// The contents of a file of format 2.
 struct WithCallers {
     recording: Recording,
     callers: Vec<Called>,
 }
 record!(WithCallers { recording, callers });
 
-/// Who has sent a command.
+/// The caller of one recorded command.
 struct Called {
-    /// Of which of the entries, counted from 0.
+    /// Zero-based position of the entry in the recording.
     entry: u64,
-    /// Its place there.
+    /// Zero-based position of the command in the entry.
     place: u64,
     caller: Caller,
 }
 record!(Called { entry, place, caller });
 
 impl Recording {
-    /// Begins one as of where a replay stands.
+    /// Starts a recording at the replay's current index.
     ///
     /// # Errors
-    /// There is no such application there, or its rows are more than a recording holds.
+    /// Fails if the application has no active version, or if its rows exceed the size limit of a recording.
     pub fn begin(replay: &Replay, application: &str) -> Result<Recording, Error> {
         let (tables, version) = of_application(replay, application)?;
         let rows = rows_of(replay, &tables)?;
@@ -126,7 +127,7 @@ impl Recording {
         })
     }
 
-    /// Takes an entry that was applied.
+    /// Adds an applied entry to the recording.
     ///
     /// # Errors
     /// See [`Error`].
@@ -138,7 +139,7 @@ impl Recording {
             let ours = request.application == self.application;
             (ours, (ours && ran).then(|| request.to_request()), &reply.outcome)
         });
-        // What timers ran stands in no entry, and is given to a version that is tried as any other command.
+        // Commands run by timers do not appear in the entry. They are recorded like any other command.
         let of_timers = step.timers.iter().map(|(request, outcome)| {
             let ours = request.application == self.application;
             (ours, ours.then(|| request.clone()), outcome)
@@ -153,7 +154,7 @@ impl Recording {
         let mut has_ours = false;
         for (ours, request, outcome) in of_log.chain(of_timers) {
             has_ours |= ours;
-            // Sessions are no part of it.
+            // Recordings do not include sessions.
             let request = request.map(|request| Request { claim: None, ..request });
             entry.requests.push(request.unwrap_or_else(nothing));
             entry.outcomes.push(outcome.clone());
@@ -170,30 +171,31 @@ impl Recording {
         Ok(())
     }
 
-    /// Ends it as of where the replay stands now.
+    /// Ends the recording at the replay's current index.
     ///
     /// # Errors
-    /// As [`Recording::begin`].
+    /// See [`Recording::begin`].
     pub fn end(&mut self, replay: &Replay) -> Result<(), Error> {
         let (tables, version) = of_application(replay, &self.application)?;
         self.versions.1 = version;
         self.rows_after = rows_of(replay, &tables)?;
-        // Tables that came with a later version keep the numbers that they got.
+        // Tables that a later version added keep their assigned ids.
         self.tables.extend(tables);
         Ok(())
     }
 
-    /// How many commands it holds.
+    /// Returns the number of recorded commands.
     #[must_use]
     pub fn commands(&self) -> usize {
         let commands = self.entries.iter().flat_map(|entry| &entry.requests);
         commands.filter(|request| !request.application.is_empty()).count()
     }
 
-    /// As it lies in a file: magic and format, the recording, and the CRC-32C of everything before.
+    /// Encodes the recording as a file: the magic and format number, the contents, and the CRC-32C of the preceding
+    /// bytes.
     ///
     /// # Errors
-    /// It is larger than one may be.
+    /// Fails if the file would exceed the size limit.
     pub fn to_file(&self) -> Result<Vec<u8>, Error> {
         let callers = self.callers();
         let format = if callers.is_empty() { RECORDING_1 } else { RECORDING };
@@ -217,10 +219,10 @@ impl Recording {
         called.collect()
     }
 
-    /// Reads a file.
+    /// Reads a recording from a file.
     ///
     /// # Errors
-    /// It is none, damaged, of a newer format, or larger than one may be.
+    /// Fails if the file is not a recording, is corrupt, has a newer format, or exceeds the size limit.
     pub fn read(disk: &(dyn Disk + 'static), path: &Path) -> Result<Recording, Error> {
         let bytes = disk
             .read_whole(path, RECORDING_BYTES_MAX)
@@ -270,7 +272,7 @@ impl WithCallers {
 }
 
 impl Recording {
-    /// What a file may say and no recording does.
+    /// Validates the invariants that the encoding does not enforce.
     fn check(&self) -> Result<(), String> {
         let mut before = self.start;
         for entry in &self.entries {
@@ -286,7 +288,7 @@ impl Recording {
     }
 }
 
-/// A recording larger than this would not be read again.
+/// Rejects a recording that would be too large to read back.
 fn check_size(bytes: usize) -> Result<(), Error> {
     if bytes > RECORDING_BYTES_MAX {
         return Err(Error::Unreadable(format!(
@@ -297,7 +299,7 @@ fn check_size(bytes: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns whether the command never reached the application. A repeat is recognized by its index instead.
+/// Returns whether the command never reached the application. A retry is recognized by its index instead.
 fn never_ran(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::SessionExpired => true,
@@ -309,7 +311,8 @@ fn never_ran(outcome: &Outcome) -> bool {
     }
 }
 
-/// Holds the place of a command that is no part of a recording: its place seeds the random numbers of those behind it.
+/// Returns a placeholder for a command that is not recorded. Positions must be preserved, because a command's position
+/// seeds its random numbers.
 fn nothing() -> Request {
     Request {
         caller: None,
@@ -351,7 +354,7 @@ fn rows_of(replay: &Replay, tables: &BTreeMap<String, TableId>) -> Result<Vec<Re
     Ok(rows)
 }
 
-/// A version that runs a recording.
+/// A run of a recording with a candidate version.
 pub struct Trial<'a> {
     recording: &'a Recording,
     player: Player,
@@ -359,22 +362,22 @@ pub struct Trial<'a> {
     next: usize,
 }
 
-/// One entry under the version tried.
+/// The result of running one entry with the candidate version.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tried {
-    /// How many commands it had.
+    /// Number of commands in the entry.
     pub commands: usize,
-    /// Commands that it answers otherwise, but for what its manifest expects.
+    /// Commands whose outcomes differ in a way that the manifest does not declare.
     pub outcomes: Vec<OutcomesDiffer>,
-    /// Streams that get other events, but for what its manifest expects or brings down to those.
+    /// Streams whose events differ in a way that is neither declared in the manifest nor removed by a downcast.
     pub events: Vec<EventsDiffer>,
 }
 
 impl<'a> Trial<'a> {
-    /// Lets a version answer over the rows that the recording begins with.
+    /// Activates `candidate` on the recording's initial rows.
     ///
     /// # Errors
-    /// [`Error::Refused`]: it is of another application, does not read the rows, or cannot run.
+    /// Returns [`Error::Refused`] if the candidate belongs to another application, cannot read the rows, or cannot run.
     pub fn begin(recording: &'a Recording, registry: &Registry, candidate: &Candidate) -> Result<Trial<'a>, Error> {
         let manifest = &candidate.manifest;
         let refused = |reason: String| Error::Refused {
@@ -421,7 +424,7 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// Runs the commands of the next entry; nothing when there is none.
+    /// Runs the commands of the next entry. Returns `None` at the end of the recording.
     ///
     /// # Errors
     /// See [`Error`].
@@ -474,8 +477,7 @@ impl<'a> Trial<'a> {
         Ok(Some(tried))
     }
 
-    /// Compares the tables with those that the recording ended with. Rows that are otherwise as the manifest expects count as
-    /// equal.
+    /// Compares the tables with the recording's final rows. Differences that the manifest declares count as equal.
     ///
     /// # Errors
     /// See [`Error`].
@@ -493,12 +495,12 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Below it are the machine's own tables.
+/// The lowest id of an application table. Lower ids belong to the state machine's internal tables.
 const FIRST_TABLE: u32 = 16;
 
 impl Recording {
-    /// Every shape in which its rows lie at the start must be one that the version reads. What it cannot read of the rows at
-    /// the end, which a later version may have written, is among what it is told to differ in.
+    /// Verifies that the version can read every shape in the initial rows. Unreadable final rows, which a later version
+    /// may have written, are reported as differences instead.
     fn check_shapes(&self, manifest: &Manifest) -> Result<(), String> {
         for table in &manifest.tables {
             let id = self.tables.get(&table.name);
@@ -534,7 +536,7 @@ fn state_of(rows: &[RecordedRow]) -> Result<State, Error> {
 mod tests {
     use super::*;
 
-    /// A recording with one entry, but for its prefix and its checksum.
+    /// An encoded recording with one entry, without its prefix and checksum.
     const FORMAT_1: &str = "016105010101000001060101000000000001040000";
 
     fn entry(index: u64, outcomes: usize) -> RecordedEntry {

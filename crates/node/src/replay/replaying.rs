@@ -18,64 +18,65 @@ use crate::checkpoint::members_of;
 use crate::limits::APPEND_BYTES_MAX;
 use crate::raft::{Committed, What};
 
-/// A machine that applies a log again.
+/// A state machine that replays a log.
 pub struct Replay {
     log: Log,
-    /// Whose that is.
+    /// The origin of the log.
     pub(super) source: Source,
     pub(super) player: Player,
     /// The last entry to apply.
     last: Index,
-    /// Read from the log, and not yet applied.
+    /// Records that were read from the log but not applied yet.
     records: VecDeque<Record>,
-    /// This machine's digests before the marks that it met.
+    /// The replay's digest before each mark that it has reached.
     marks: BTreeMap<Index, StateDigest>,
     witnesses: Witnesses,
-    /// Versions that took over and have not been seen to answer.
+    /// Versions that became active but have not handled a command yet.
     awaited: BTreeMap<String, Version>,
-    /// Removed applications some of whose rows are gone.
+    /// Removed applications whose rows are partly purged.
     purging: BTreeSet<String>,
-    /// An application whose changes are left out, since its version is forced.
+    /// The application whose version is forced, and whose upgrades are therefore ignored.
     pinned: Option<String>,
 }
 
-/// What one entry did.
+/// The result of replaying one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// The entry.
+    /// Index of the entry.
     pub index: Index,
-    /// Its time in the log.
+    /// Log time of the entry.
     pub time: TimeMs,
-    /// As it stands in the log; empty for the Raft library's own. One of Kafka's clients is given as the commands that it ran.
+    /// The encoded entry, or empty for a Raft entry. An entry from Kafka clients is represented by the commands that it
+    /// ran.
     pub payload: Bytes,
     /// A reply for each command, in order.
     pub replies: Vec<Reply>,
-    /// Commands of timers that it ran, and how they ended.
+    /// The commands that timers ran in this entry, with their outcomes.
     pub timers: Vec<(Request, Outcome)>,
-    /// The events, with their streams, in their order in each of those.
+    /// The emitted events with their stream names, in order within each stream.
     pub events: Vec<(String, Event)>,
-    /// What it changed about the rules.
+    /// The entry's effects on versions, changes and the level.
     pub rules: Vec<RuleChange>,
-    /// Commands that are the first under a version.
+    /// Commands that are the first to be handled by a newly active version.
     pub firsts: Vec<First>,
-    /// What production's digest was here.
+    /// Comparisons with the production digests at this entry.
     pub proofs: Vec<Proof>,
 }
 
-/// The first command that a version answered.
+/// The first command that a version handled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct First {
-    /// In which entry.
+    /// Index of the entry.
     pub index: Index,
-    /// Which of its commands.
+    /// Position of the command in the entry.
     pub place: usize,
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// The version.
+    /// The newly active version.
     pub version: Version,
-    /// The command.
+    /// The command's name.
     pub command: String,
-    /// The answer.
+    /// The command's outcome.
     pub outcome: Outcome,
 }
 
@@ -106,36 +107,36 @@ impl Replay {
         }
     }
 
-    /// The last entry applied.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Index {
         self.player.machine.applied()
     }
 
-    /// The last entry that it will apply.
+    /// Returns the index of the last entry to replay.
     #[must_use]
     pub fn last(&self) -> Index {
         self.last
     }
 
-    /// Goes on to another entry than it was to.
+    /// Changes the index of the last entry to replay.
     pub fn go_on_to(&mut self, last: Index) {
         self.last = last;
     }
 
-    /// The digest as of the last entry applied.
+    /// Returns the digest after the last applied entry.
     #[must_use]
     pub fn digest(&self) -> StateDigest {
         self.player.machine.digest()
     }
 
-    /// Applications and changes as of the last entry applied.
+    /// Returns the catalog after the last applied entry.
     #[must_use]
     pub fn catalog(&self) -> &Arc<Catalog> {
         self.player.machine.catalog()
     }
 
-    /// Applies the next entry; nothing when there is none.
+    /// Applies the next entry. Returns `None` after the last entry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -195,7 +196,7 @@ impl Replay {
         let index = step.index;
         let control = match RequestView::is_of(&step.payload) {
             true => None,
-            // One that cannot be read is refused by the machine, with its reason.
+            // If the entry cannot be decoded, the state machine reports the reason.
             false => Entry::from_bytes(&step.payload).ok(),
         };
         let instead = control.as_ref().and_then(|entry| self.left_out(entry));
@@ -230,7 +231,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Commands that came as Kafka's records are counted, compared and recorded as all others.
+    /// Represents commands that arrived as Kafka records as ordinary requests, so that they are counted, compared and
+    /// recorded in the same way.
     fn show_as_requests(&self, step: &mut Step) {
         let (machine, index) = (&self.player.machine, step.index);
         let (requests, outcomes): (Vec<_>, Vec<_>) = machine.commands_run().iter().cloned().unzip();
@@ -239,7 +241,8 @@ impl Replay {
         step.replies = outcomes.into_iter().map(|outcome| Reply { index, outcome }).collect();
     }
 
-    /// A purge deletes so many rows an entry: the first of several is told of, and the last one by what it changes.
+    /// Reports the start of a purge that spans several entries. Its last entry is reported through the change to the
+    /// catalog.
     fn note_purge(&mut self, application: String, step: &mut Step) {
         let removed = &self.player.machine.catalog().removed;
         self.purging.retain(|name| removed.contains_key(name));
@@ -250,7 +253,7 @@ impl Replay {
         }
     }
 
-    /// What is applied in the place of an entry that would change an application whose version is forced.
+    /// Returns a tick to apply instead of an entry that would upgrade the application whose version is forced.
     fn left_out(&self, entry: &Entry) -> Option<Bytes> {
         let pinned = self.pinned.as_ref()?;
         let plan = match entry.body.bare() {
@@ -265,11 +268,11 @@ impl Replay {
         (plan.manifest.application == *pinned).then(|| tick.to_bytes().into())
     }
 
-    /// Notes the versions that took over, and finds the first command that each answers.
+    /// Tracks newly active versions, and finds the first command that each of them handles.
     fn find_firsts(&mut self, step: &mut Step) -> Result<(), Error> {
         let in_the_middle = step.rules.iter().any(|rule| rule.place.is_some());
         self.await_versions(&step.rules);
-        // What took over by an entry of its own answers from the next one on, which is looked at then.
+        // A version that a control entry activated handles commands only from the next entry on.
         let only_then = !in_the_middle && !step.rules.is_empty();
         if only_then || self.awaited.is_empty() {
             return Ok(());
@@ -277,7 +280,7 @@ impl Replay {
         let requests = RequestView::all(&step.payload).map_err(|error| stopped(step.index, error))?;
         let from = step.rules.iter().filter_map(|rule| rule.place).min().unwrap_or(0);
         for (place, (request, reply)) in requests.iter().flatten().zip(&step.replies).enumerate() {
-            // A repeat was answered before, and one whose session is gone never was.
+            // A retry was handled in an earlier entry, and a command with an expired session never ran.
             let is_fresh = reply.index == step.index && reply.outcome != Outcome::SessionExpired;
             if !is_fresh || (place as u64) < from {
                 continue;
@@ -305,7 +308,7 @@ impl Replay {
         }
     }
 
-    /// What production's digest was as of the last entry applied, as far as states that lie here say so.
+    /// Compares the current digest with the production digests that the stored states have for this index.
     #[must_use]
     pub fn proofs_here(&self) -> Vec<Proof> {
         let index = self.player.machine.applied();
@@ -319,7 +322,7 @@ impl Replay {
         let streams = self.player.machine.streams();
         let snapshot = self.witnesses.snapshots.get(&index).map(|header| {
             let ends = header.streams.iter().map(|(stream, extent)| (stream, &extent.end));
-            // One that never had an event has no files.
+            // A stream that never had an event has no files, so the snapshot omits it.
             let ours = streams
                 .iter()
                 .filter(|(stream, _)| header.streams.contains_key(*stream));
@@ -334,7 +337,7 @@ impl Replay {
         snapshot.into_iter().chain(standing).chain(said).collect()
     }
 
-    /// Answers a read as of the last entry applied.
+    /// Serves a read as of the last applied entry.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -342,17 +345,17 @@ impl Replay {
         self.player.read(read)
     }
 
-    /// A second machine as of the same entry, over rows of its own.
+    /// Returns an independent copy of the replay at the same index.
     pub(super) fn fork(&mut self) -> Result<Replay, Error> {
         let player = self.player.fork()?;
-        // Production has nothing to say of it.
+        // Production digests do not apply to a fork.
         let mut fork = Replay::of(self.log.clone(), player, self.last, Witnesses::default());
         fork.source = self.source;
         Ok(fork)
     }
 
-    /// Lets a version answer from here on, whatever the log says of its application's changes. Gives what an upgrade to it
-    /// would be refused for.
+    /// Activates a version from this point on, and ignores the application's upgrades in the log. Returns the reasons
+    /// for which a real upgrade to it would be refused.
     pub(super) fn force(&mut self, candidate: &Candidate) -> Result<Vec<Decision>, Error> {
         let refusals = self.player.force(candidate)?;
         let manifest = &candidate.manifest;

@@ -1,37 +1,38 @@
-//! What an entry changed about the rules: which version answers, what became of changes, and which application is gone.
+//! Detects an entry's effects on the rules: which version is active, how changes progressed, and which applications
+//! were removed.
 
 use machine::{Catalog, ChangeId, Index, Removed, TimeMs, Version};
 
-/// One thing that an entry did to the rules.
+/// One effect of an entry on the rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuleChange {
-    /// The entry.
+    /// Index of the entry.
     pub index: Index,
-    /// Its time in the log.
+    /// Log time of the entry.
     pub time: TimeMs,
-    /// The application; empty where the cluster's level changed.
+    /// The application's name, or empty if the cluster's level changed.
     pub application: String,
-    /// The change that it is a part of; none where an application was removed or purged, which takes no change.
+    /// The change that caused this effect. It is `None` for a removal or a purge, which are not changes.
     pub change: Option<ChangeId>,
-    /// What happened, for people; as the change's history has it.
+    /// A human-readable description, worded as in the change's history.
     pub what: String,
-    /// The version in force before this entry.
+    /// The active version before this entry.
     pub before: Option<Version>,
-    /// And after it.
+    /// The active version after this entry.
     pub after: Option<Version>,
-    /// From which command of this entry on, where it was in the middle of it.
+    /// Position of the first affected command, if the effect occurred in the middle of the entry.
     pub place: Option<u64>,
 }
 
 impl RuleChange {
-    /// Whether another version answers from here on.
+    /// Returns whether the active version changed.
     #[must_use]
     pub fn is_switch(&self) -> bool {
         self.before != self.after
     }
 }
 
-/// All that differs between the catalogs before and after an entry.
+/// Returns the differences between the catalogs before and after an entry.
 pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: TimeMs) -> Vec<RuleChange> {
     let mut rules = Vec::new();
     let in_force = |catalog: &Catalog, application: &str| catalog.applications.get(application)?.in_force;
@@ -44,7 +45,7 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
             .map(|at| at.place);
         let versions = [before, after].map(|catalog| in_force(catalog, &upgrade.application));
         for (at, event) in news.iter().enumerate() {
-            // An entry may do several things to a change, and the last one is what it comes to.
+            // An entry can add several events to a change's history. The version switch is attributed to the last one.
             let last = at + 1 == news.len();
             rules.push(RuleChange {
                 index,
@@ -91,7 +92,7 @@ fn describe(removed: &Removed) -> String {
     format!("removed: it answers nothing any more, and its data is kept{reason}")
 }
 
-/// The first piece of a purge that takes several entries: from there on some of the data is gone.
+/// Describes the first entry of a purge that spans several entries. From that entry on, some data is deleted.
 pub(super) fn purge_began(application: &str, index: Index, time: TimeMs) -> RuleChange {
     RuleChange {
         index,

@@ -1,4 +1,4 @@
-//! An application's tables in two states, row by row.
+//! Compares an application's tables in two states, row by row.
 
 use std::collections::BTreeMap;
 
@@ -9,51 +9,52 @@ use store::state::State;
 use super::Error;
 use super::player::Player;
 
-/// A table at the end.
+/// The result of comparing one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableCompared {
-    /// The table.
+    /// The table's name.
     pub table: String,
-    /// Rows that both have.
+    /// Number of rows that are equal in both states.
     pub rows_equal: u64,
-    /// Rows that differ, or that one of them has alone.
+    /// Number of rows that differ or exist in only one state.
     pub rows_different: u64,
-    /// Those of them that the version tried cannot read, on either side.
+    /// Number of differing rows that the candidate version cannot read in at least one state.
     pub rows_unread: u64,
-    /// The first of those.
+    /// The first differing rows.
     pub samples: Vec<RowDiffers>,
 }
 
-/// A row that differs, in the shape of the version that was tried.
+/// A row that differs between the two states. If the shapes differ, both sides are converted to the candidate version's
+/// shape.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowDiffers {
-    /// Its key.
+    /// The row's key.
     pub key: Bytes,
-    /// As it was.
+    /// The row in the original history.
     pub real: RowRead,
-    /// As it would have been.
+    /// The row with the candidate version.
     pub other: RowRead,
 }
 
-/// A row as the version that was tried reads it.
+/// A row as the candidate version reads it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowRead {
-    /// There is none.
+    /// The row does not exist.
     Absent,
-    /// It is there.
+    /// The row's document.
     Document(Bytes),
-    /// It is there, and that version fails on it.
+    /// The row exists, but the candidate version fails to read it.
     Failed(Failure),
 }
 
-/// The rows that each of two states has under a key.
+/// The row in each of the two states, by key.
 type Pairs = BTreeMap<Bytes, (Option<Row>, Option<Row>)>;
 
-/// Says of a row that differs whether it is meant to.
+/// A predicate that returns whether a row's difference is expected.
 pub(super) type IsMeant<'m> = dyn FnMut(&str, &RowDiffers) -> Result<bool, Error> + 'm;
 
-/// Compares the tables of the version that `tried` runs with those that were, of each at most `samples_max` rows that
-/// differ one by one. A row that lies in another shape than that version writes is compared as it reads it.
+/// Compares the candidate version's tables with the original tables, and returns at most `samples_max` differing rows
+/// per table. Rows with different shapes are compared as the candidate version reads them.
 pub(super) fn compare_tables(
     tried: &mut Player,
     application: &str,
@@ -67,7 +68,8 @@ pub(super) fn compare_tables(
     };
     let mut compared = Vec::new();
     for (table, id) in tables {
-        // A table that only the version tried has may have the number of another's there.
+        // Look up the original table by name, because the id of a table that only the candidate has may belong to a
+        // different table in the original state.
         let pairs = pairs(real, real_tables.get(table).copied(), &tried.state, *id)?;
         compared.push(compare(
             tried,
@@ -155,7 +157,7 @@ fn as_it_lies(row: Option<Row>) -> RowRead {
     row.map_or(RowRead::Absent, |row| RowRead::Document(row.document))
 }
 
-/// That the version fails on a row is among what it would have come to.
+/// Converts a read result to a [`RowRead`]. A failure of the candidate version is a result to report, not an error.
 fn row_read(value: Result<ReadValue, ReadError>) -> Result<RowRead, Error> {
     match value {
         Ok(ReadValue::Document(document)) => Ok(document.map_or(RowRead::Absent, RowRead::Document)),

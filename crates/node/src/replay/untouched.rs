@@ -1,7 +1,7 @@
-//! A disk on which nothing changes: what is written stays in memory, over files that stay as they are.
+//! A copy-on-write disk, which keeps all writes in memory and never modifies the underlying files.
 //!
-//! Opening a log or a list of snapshots mends what a crash left behind. Whoever only wants to read a directory opens them
-//! on this, and the mending goes no further than here.
+//! Opening a log or a snapshot directory repairs the effects of a crash. A caller that only reads opens them on this
+//! disk, so that the repairs are not written to the real files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,14 +11,14 @@ use std::sync::Arc;
 use environment::{Disk, Entry, File, FileLock};
 use parking_lot::Mutex;
 
-/// The disk, over another. Clones share it.
+/// An in-memory overlay on another disk. Clones share the overlay.
 #[derive(Clone)]
 pub struct Untouched {
     under: Arc<dyn Disk>,
     over: Arc<Mutex<Over>>,
 }
 
-/// What was changed, in memory.
+/// The changes that are held in memory.
 #[derive(Default)]
 struct Over {
     files: BTreeMap<PathBuf, Bytes>,
@@ -26,11 +26,11 @@ struct Over {
     removed: BTreeSet<PathBuf>,
 }
 
-/// The bytes of a file that was written to; handles share them.
+/// The contents of a modified file, shared by all of its handles.
 type Bytes = Arc<Mutex<Vec<u8>>>;
 
 impl Untouched {
-    /// Over the files of `under`.
+    /// Creates an empty overlay on `under`.
     pub fn new(under: Arc<dyn Disk>) -> Untouched {
         Untouched {
             under,
@@ -134,7 +134,7 @@ impl Disk for Untouched {
         self.under.free_bytes(path)
     }
 
-    /// Takes a lock that is there. Where there is no such file, no node has ever run, and none is made.
+    /// Locks the underlying file if it exists. Otherwise no node has ever run in the directory, and no file is created.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
         if self.under.exists(path)? {
             self.under.lock(path)
@@ -157,7 +157,7 @@ impl Untouched {
         })
     }
 
-    /// The bytes of a file in memory, read from under it when they are first asked for.
+    /// Returns the in-memory contents of a file, which are copied from the underlying disk on first use.
     fn bytes_of(&self, path: &Path) -> io::Result<Bytes> {
         let mut over = self.over.lock();
         if let Some(bytes) = over.files.get(path) {
@@ -183,7 +183,7 @@ struct UntouchedFile {
 }
 
 impl UntouchedFile {
-    /// What was written, if anything was.
+    /// Returns the in-memory contents, if the file has been modified.
     fn over(&self) -> Option<Bytes> {
         self.disk.over.lock().files.get(&self.path).cloned()
     }

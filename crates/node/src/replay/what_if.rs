@@ -1,4 +1,5 @@
-//! Two machines side by side: one as it was, one in which another version answers from some entry on.
+//! What-if replay. It runs two state machines side by side: one with the original history, and one in which a candidate
+//! version is active from a given entry on.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use machine::{Decision, Event, Index, Outcome, RequestView, record};
 use super::tables::{TableCompared, compare_tables};
 use super::{Candidate, Error, Replay, Step};
 
-/// The two machines.
+/// A replay of the original history, paired with a replay that uses a candidate version.
 pub struct WhatIf {
     real: Replay,
     other: Replay,
@@ -16,64 +17,64 @@ pub struct WhatIf {
     refusals: Vec<Decision>,
 }
 
-/// One entry under both.
+/// The result of applying one entry to both state machines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compared {
-    /// As it was.
+    /// The entry's result in the original history.
     pub real: Step,
-    /// Commands that were answered in another way.
+    /// Commands whose outcomes differ.
     pub outcomes: Vec<OutcomesDiffer>,
-    /// Streams that got other events.
+    /// Streams whose events differ.
     pub events: Vec<EventsDiffer>,
 }
 
-/// A command that was answered in another way.
+/// A command whose outcome differs with the candidate version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutcomesDiffer {
-    /// In which entry.
+    /// Index of the entry.
     pub index: Index,
-    /// Which of its commands.
+    /// Position of the command in the entry.
     pub place: usize,
-    /// Its application.
+    /// The application's name.
     pub application: String,
-    /// The command.
+    /// The command's name.
     pub command: String,
-    /// As it was.
+    /// The original outcome.
     pub real: Outcome,
-    /// As it would have been.
+    /// The outcome with the candidate version.
     pub other: Outcome,
 }
 
-/// An entry whose events in one stream are others.
+/// The differing events that one entry emitted to one stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventsDiffer {
-    /// Which entry.
+    /// Index of the entry.
     pub index: Index,
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
-    /// As it was.
+    /// The original events.
     pub real: Vec<EmittedEvent>,
-    /// As it would have been.
+    /// The events with the candidate version.
     pub other: Vec<EmittedEvent>,
 }
 
-/// An event, wherever it stands in its stream.
+/// An event without its offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EmittedEvent {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
-    /// Its key, if the application gave one.
+    /// The event's key, if the application set one.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The event's value.
     pub value: Bytes,
 }
 record!(EmittedEvent { stream, key, value });
 
 impl WhatIf {
-    /// Lets a version answer from the entry after the last one applied on, in a second machine.
+    /// Forks `real`, and activates `candidate` in the fork from the next entry on.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Refused`] where the answers of that version would mean nothing.
+    /// See [`Error`]. Returns [`Error::Refused`] if the candidate could not produce meaningful results.
     pub fn begin(mut real: Replay, candidate: &Candidate) -> Result<WhatIf, Error> {
         let mut other = real.fork()?;
         let refusals = other.force(candidate)?;
@@ -85,31 +86,32 @@ impl WhatIf {
         })
     }
 
-    /// What an upgrade to that version would have been refused for, where it began: it is tried all the same.
+    /// Returns the reasons for which a real upgrade to the candidate would have been refused at the starting point. The
+    /// candidate is run regardless.
     #[must_use]
     pub fn refusals(&self) -> &[Decision] {
         &self.refusals
     }
 
-    /// Goes on to this entry.
+    /// Sets the index of the last entry to replay.
     pub fn go_on_to(&mut self, last: Index) {
         self.real.go_on_to(last);
         self.other.go_on_to(last);
     }
 
-    /// The machine as it was.
+    /// Returns the replay of the original history.
     #[must_use]
     pub fn real(&self) -> &Replay {
         &self.real
     }
 
-    /// The one in which the other version answers.
+    /// Returns the replay with the candidate version.
     #[must_use]
     pub fn other(&self) -> &Replay {
         &self.other
     }
 
-    /// Applies the next entry to both; nothing when there is none.
+    /// Applies the next entry to both state machines. Returns `None` after the last entry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -138,8 +140,8 @@ impl WhatIf {
         Ok(Some(Compared { real, outcomes, events }))
     }
 
-    /// Compares the application's tables as they are now, of each at most `samples_max` rows that differ one by one. A row
-    /// that lies in another shape than the version tried writes is compared as that version reads it.
+    /// Compares the application's current tables, and returns at most `samples_max` differing rows per table. Rows with
+    /// different shapes are compared as the candidate version reads them.
     ///
     /// # Errors
     /// See [`Error`].
@@ -159,7 +161,7 @@ impl WhatIf {
     }
 }
 
-/// The events of an entry that are others. Where they stand in their streams depends on those before.
+/// Returns an entry's differing events, by stream. Offsets are ignored, because they depend on earlier events.
 pub(super) fn differing_events(
     index: Index,
     real: impl Iterator<Item = EmittedEvent>,
@@ -181,8 +183,8 @@ pub(super) fn differing_events(
         .collect()
 }
 
-/// What applications have emitted. The host's own streams, of changes and of timers, have names of three parts: a version that is tried
-/// writes none.
+/// Returns the events that applications emitted. The system streams for feeds and timers have three-part names, and are
+/// excluded because a candidate version does not write them.
 pub(super) fn emitted(events: &[(String, Event)]) -> impl Iterator<Item = EmittedEvent> {
     let emitted = events.iter().filter(|(stream, _)| stream.split('.').count() == 2);
     emitted.map(|(stream, event)| EmittedEvent {

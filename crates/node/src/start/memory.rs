@@ -53,7 +53,7 @@ pub async fn check(
     (catalog, log): (&Catalog, &Log),
     condition: &Condition,
 ) -> Result<(), String> {
-    // The checkpoint can be older than the notes, or name no member at all.
+    // The checkpoint can be older than the node's local metadata, and can list no members at all.
     let registered = catalog.cluster.nodes.iter();
     let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
     let mut members: Addresses = registered.chain(condition.notes().peers).collect();

@@ -1,4 +1,4 @@
-//! Opens everything that lies in the data directory, after what the notes ask for was done to it.
+//! Opens the contents of the data directory, after performing any repair that the local metadata requests.
 
 use std::path::Path;
 
@@ -28,37 +28,35 @@ use crate::snapshots::{Keeper, Trouble};
 use crate::start::{memory, private};
 use crate::upkeep::hello;
 
-/// What lies on this node's disk, opened.
+/// The node's open on-disk stores.
 pub struct Parts {
-    /// The log.
     pub log: Log,
-    /// The machine with its tables.
+    /// The state machine and its tables.
     pub held: Held,
-    /// The streams.
     pub streams: Streams,
-    /// The snapshots, and what is kept for replay.
+    /// The snapshots, and the data retained for replay.
     pub retained: Retained,
 }
 
-/// A data directory that is this node's.
+/// An open data directory that belongs to this node.
 pub struct Opened {
-    /// Whose it is.
+    /// The cluster and node that own the directory.
     pub identity: StoredIdentity,
-    /// Whether the node is to found its cluster.
+    /// Whether the node must bootstrap a new cluster.
     pub founding: bool,
-    /// Its condition.
+    /// The node's lifecycle state and local metadata.
     pub condition: Condition,
-    /// How the node ends by itself.
+    /// Receives the reason when the node decides to stop or restart itself.
     pub endings: mpsc::UnboundedReceiver<Ending>,
-    /// What lies in it.
+    /// The stores in the directory.
     pub parts: Parts,
 }
 
-/// Why the parts could not be opened.
+/// The reason that the stores could not be opened.
 enum Fault {
-    /// The state or the streams cannot be trusted.
+    /// The state or the streams are corrupt and must be rebuilt.
     Damaged(String),
-    /// Something that a person must look at.
+    /// An error that requires an operator.
     Other(StartError),
 }
 
@@ -66,7 +64,7 @@ fn other(error: impl std::fmt::Display) -> Fault {
     Fault::Other(StartError::Store(error.to_string()))
 }
 
-/// Takes the data directory for this process, and makes it if it is not there.
+/// Locks the data directory for this process, creating the directory if it does not exist.
 fn lock(disk: &dyn Disk, data: &Path) -> Result<Box<dyn FileLock>, StartError> {
     let store = |error: std::io::Error| StartError::Store(format!("{}: {error}", data.display()));
     disk.create_dir_all(data).map_err(store)?;
@@ -82,13 +80,13 @@ fn lock(disk: &dyn Disk, data: &Path) -> Result<Box<dyn FileLock>, StartError> {
 }
 
 /// Syncs the data directory and the path to it. The directory may be new, or the previous process may have replaced the
-/// identity or the notes and ended before it synced the rename.
+/// identity or the local metadata and exited before it synced the rename.
 fn sync_data_directory(disk: &dyn Disk, data: &Path) -> Result<(), StartError> {
     let synced = disk.sync_dir(data).and_then(|()| durable::sync_ancestors(disk, data));
     synced.map_err(|error| StartError::Store(format!("cannot sync {}: {error}", data.display())))
 }
 
-/// Opens everything; waits where the disk has no room, and rebuilds what cannot be trusted.
+/// Opens the data directory. Waits for free space if the disk is full, and rebuilds corrupt data.
 pub async fn open(
     config: &Config,
     environment: &Environment,
@@ -137,7 +135,7 @@ pub async fn open(
             }
         }
     };
-    // What a snapshot brought may be of a later level than what lay here before.
+    // An installed snapshot can have a higher level than the data that it replaced.
     let level = parts.held.machine.catalog().cluster.level;
     store::format::identity::raise(&*environment.disk, &config.data, level)
         .map_err(|error| StartError::Store(unusable(&error)))?;
@@ -155,13 +153,13 @@ pub async fn open(
     Ok((lock, opened))
 }
 
-/// A node has a log from the moment on that it has an identity. One that has lost it has forgotten its vote and the entries
-/// that it had promised to keep: it must not vote as if nothing had happened.
+/// Fails if the log is missing. Every node that has an identity also has a log. A node that lost its log has forgotten
+/// its vote and the entries that it acknowledged, so it must not vote again.
 fn require_log(site: &Site<'_>) -> Result<(), StartError> {
     let directory = site.condition.data().join("log");
     let there =
         log::exists(&*site.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
-    // What is to be taken from the other members may be gone already.
+    // A pending full rebuild from the other members may already have deleted the log.
     if there || matches!(site.condition.notes().repair, Some(Repair::RebuildAll { .. })) {
         return Ok(());
     }
@@ -184,7 +182,7 @@ fn lost_log(site: &Site<'_>) -> StartError {
     ))
 }
 
-/// What the others must say before this node serves.
+/// Runs the checks that must pass before this node serves. Most of them consult the other members.
 async fn settle(
     config: &Config,
     environment: &Environment,
@@ -215,7 +213,8 @@ fn require_complete_recovery(config: &Config, log: &Log, identity: &StoredIdenti
     }
 }
 
-/// A node that comes back at another address may be a copy of one that still runs.
+/// Records the node's peer address. If the address has changed, first checks the old one, because this node may be a
+/// copy of a node that is still running.
 async fn settle_address(
     config: &Config,
     environment: &Environment,
@@ -224,7 +223,7 @@ async fn settle_address(
     (condition, registered): (&Condition, Option<String>),
 ) -> Result<(), StartError> {
     let noted = condition.notes().peers.remove(&identity.node);
-    // Earlier releases noted the other members only.
+    // Earlier releases recorded only the addresses of the other members.
     let before = noted.or(registered).filter(|before| !before.is_empty());
     if let Some(before) = before.filter(|before| *before != config.peer_address) {
         identity::require_gone(config, environment, listener, (identity, &before)).await?;
@@ -235,7 +234,7 @@ async fn settle_address(
         .map_err(StartError::Store)
 }
 
-/// Nobody serves from what was copied for a replay.
+/// Fails if the data directory is a copy made for replay, which must never be used to serve.
 fn require_no_copy(config: &Config, environment: &Environment) -> Result<(), StartError> {
     let copied = copied::read(&*environment.disk, &config.data).map_err(|error| {
         StartError::Store(format!(
@@ -254,7 +253,7 @@ fn require_no_copy(config: &Config, environment: &Environment) -> Result<(), Sta
     Ok(())
 }
 
-/// A node that finds no room at all would only fail at its first write.
+/// Waits until the disk has the minimum free space. Without it, the node would fail at its first write.
 async fn wait_for_room(config: &Config, environment: &Environment) {
     let mut told = false;
     loop {
@@ -270,14 +269,14 @@ async fn wait_for_room(config: &Config, environment: &Environment) {
                 }
                 told = true;
             }
-            // Where the system cannot tell, the writes themselves will.
+            // If the free space cannot be determined, later writes will report a full disk.
             Ok(_) | Err(_) => return,
         }
         environment.sleep(REBUILD_RETRY).await;
     }
 }
 
-/// Does what the notes ask for.
+/// Performs the repair that the local metadata requests. Fails if a member reports that this node was removed.
 async fn repair(site: &Site<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
     let hello = hello(identity.cluster, identity.node);
     let dismissed = dismissed(site, &hello);
@@ -289,7 +288,8 @@ async fn repair(site: &Site<'_>, identity: &StoredIdentity) -> Result<(), StartE
     }
 }
 
-/// Ends when a member says that this node is none any more: then nobody gives it a snapshot.
+/// Completes when a member reports that this node was removed from the cluster. A removed node can never obtain a
+/// snapshot.
 async fn dismissed(site: &Site<'_>, hello: &Hello) -> String {
     loop {
         site.environment.sleep(REBUILD_RETRY).await;
@@ -310,7 +310,7 @@ async fn repair_noted(site: &Site<'_>, hello: &Hello) -> Result<(), String> {
             let bundle = Bundle::at(&site.condition.data().join(INCOMING));
             match install(site, &bundle, LogFate::Keep).await {
                 Ok(_) => Ok(()),
-                // What is here is as good as before, and the leader offers its snapshot again.
+                // The existing data is unchanged, and the leader will offer its snapshot again.
                 Err(why) => {
                     warn!(why, "the snapshot that arrived cannot be installed");
                     site.condition.note(|notes| notes.repair = None)
@@ -331,7 +331,7 @@ async fn open_parts(config: &Config, site: &Site<'_>) -> Result<Parts, Fault> {
     match open_rest(config, site, &log) {
         Ok(parts) => Ok(parts),
         Err(fault) => {
-            // Its files are opened again after what is wrong with the others was mended.
+            // The log is reopened after the other stores have been repaired.
             log.shutdown().await;
             if let Fault::Damaged(reason) = &fault {
                 site.condition.tell_damage(reason);
@@ -364,7 +364,7 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
     if log.last().is_none() && has_held_records(site, log) {
         return Err(Fault::Other(lost_log(site)));
     }
-    // Nothing is applied before it is durable in the log, so what is missing there was promised and is lost.
+    // An entry is applied only after it is durable in the log, so the missing entries were acknowledged and then lost.
     let last = log.last().map(|(last, _)| last).unwrap_or_default();
     if applied > last {
         return Err(other(format!(
@@ -381,7 +381,7 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
     )
     .map_err(|error| match error {
         streams::Error::Damaged { .. } | streams::Error::Short { .. } => Fault::Damaged(error.to_string()),
-        // A segment whose header is damaged cannot be told from one that never was one.
+        // A segment with a corrupt header cannot be distinguished from a file that is not a segment.
         streams::Error::Format(store::format::Error::Unreadable { .. }) => Fault::Damaged(error.to_string()),
         streams::Error::Format(_)
         | streams::Error::Trimmed { .. }
@@ -396,7 +396,7 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
     if log.purged().is_some_and(|(purged, _)| !helps(purged)) {
         first_snapshot(&held, &streams, log, &keeper)?;
     }
-    // Before the Raft crate lets go of anything.
+    // Retention must be set up before the Raft library purges any entries.
     let retained = Retained::new(log.clone(), keeper, config.upkeep.replay_keep_bytes);
     if retained.is_on() {
         retained.look(held.machine.catalog()).map_err(other)?;
@@ -409,15 +409,16 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
     })
 }
 
-/// Whether anything tells that a log that is empty was not always so.
+/// Returns whether there is evidence that a log that is now empty once contained entries.
 fn has_held_records(site: &Site<'_>, log: &Log) -> bool {
-    // The others are known from the log alone. A node that has just joined may hear that an entry is committed before it has
-    // written that entry; one that founds its cluster cannot.
+    // The node learns of other members only from the log. A node that has just joined can learn that an entry is
+    // committed before it has written that entry, but the founding node cannot.
     let founder = site.identity.node == NodeId(1);
     site.condition.knows_others(site.identity.node) || founder && log.knew_committed()
 }
 
-/// A node whose log was purged must have a snapshot to give from which the log goes on: the Raft crate relies on it.
+/// Creates a snapshot of the current state. The Raft library requires that a node with a purged log has a snapshot from
+/// which the log continues.
 fn first_snapshot(held: &Held, streams: &Streams, log: &Log, keeper: &Keeper) -> Result<(), Fault> {
     info!("making a snapshot: the log was purged, and there is none from which it goes on");
     let backend = held.state.backend();

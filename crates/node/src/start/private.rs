@@ -1,4 +1,4 @@
-//! Who may read what a node has on its disk.
+//! Restricts the file permissions of the data directory.
 
 use std::io;
 use std::path::Path;
@@ -7,8 +7,8 @@ use environment::Disk;
 use store::format::IDENTITY_FILE;
 use tracing::{info, warn};
 
-/// Closes to other users a directory whose files an earlier release left open to them. That happens once: rights that are
-/// given later are given on purpose.
+/// Removes other users' access to a data directory that an earlier release left readable. This happens only once, so
+/// permissions that an operator grants later are preserved.
 pub fn close(disk: &dyn Disk, data: &Path) {
     match close_all(disk, data) {
         Ok(false) => {}
@@ -25,7 +25,7 @@ pub fn close(disk: &dyn Disk, data: &Path) {
 }
 
 fn close_all(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
-    // Closed last: it tells whether all else is.
+    // The identity file is restricted last, so its permissions show whether all other files are done.
     let identity = data.join(IDENTITY_FILE);
     if !disk.exists(&identity)? || disk.is_private(&identity)? {
         return Ok(false);
@@ -64,7 +64,7 @@ mod tests {
         close(&RealDisk, &data);
         assert_eq!(files.each_ref().map(|file| mode(file)), [0o600; 2]);
         assert_eq!(mode(&data), 0o700);
-        // Whoever gives rights now knows why.
+        // Permissions granted after the first run are intentional.
         set(&data, 0o750);
         set(&files[1], 0o640);
         close(&RealDisk, &data);

@@ -1,4 +1,4 @@
-//! Modules that nothing needs any more are deleted, and nobody misses them.
+//! Garbage collection of unused modules.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use node::replay::Proof;
 use crate::replay::{open, proofs, run};
 use crate::world::{Later, Member, World, registry};
 
-/// The module that runs programs, and the same with a section more that nothing reads.
+/// Returns the transform module, and a copy of it with an extra custom section that has no effect.
 fn modules() -> [Vec<u8>; 2] {
     let custom_section = [0, 5, 4, b'n', b'o', b't', b'e'];
     [
@@ -59,7 +59,7 @@ async fn upgraded(world: &World, members: &[&Member], version: u32, module: &[u8
     world.propose(members, Body::ChangeStep(finalize)).await;
 }
 
-/// What a program makes of a document.
+/// Returns the result of running a jq program on a document.
 async fn transformed(member: &Member, consistency: Consistency) -> Bytes {
     let read = Read::Query {
         application: TRANSFORM.into(),
@@ -105,7 +105,8 @@ async fn the_module_of_a_version_that_was_let_go_is_deleted_everywhere() {
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(transformed(&a, Consistency::Linearizable).await, "3");
 
-    // A node that starts again has nothing to make it of, nor a program that has version 1 of the adder linked in, and asks for neither.
+    // After the restart, the node has neither the deleted module nor a linked version 1 of the adder. It must not need
+    // either.
     let change = world.plan(&[&a, &b, &c], 2).await;
     world.switched(&a, change).await;
     let finalize = ChangeStep {
@@ -128,7 +129,7 @@ async fn the_module_of_a_version_that_was_let_go_is_deleted_everywhere() {
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(transformed(&b, Consistency::Linearizable).await, "3");
 
-    // Replay has each module from the log, at its time.
+    // Replay reads each module from the log entries that uploaded it.
     for member in [a, b, c] {
         member.node.shutdown().await;
         drop(member.cluster);

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::world::{PATIENCE, World};
 
-/// The peer protocol's magic and a hello of a node that has no cluster yet.
+/// Returns the peer protocol's magic bytes, followed by the hello of a node that has no cluster yet.
 fn hello() -> Vec<u8> {
     let mut checked = vec![1];
     checked.extend_from_slice(&0_u64.to_le_bytes());
@@ -50,7 +50,7 @@ async fn a_connection_past_the_limit_of_the_peer_port_waits_for_its_turn() {
         let read = one_more.read_exact(&mut welcome);
         futures::pin_mut!(read);
         assert!(futures::poll!(read.as_mut()).is_pending());
-        // The node does its work meanwhile.
+        // The node keeps working while the connection waits.
         world.until(&a, "itself", |status, _| status.role == Role::Leader).await;
         assert!(futures::poll!(read.as_mut()).is_pending(), "it is not its turn");
         drop(held.pop());
@@ -77,7 +77,7 @@ async fn a_host_that_says_nothing_cannot_take_all_places_of_the_peer_port() {
     a.node.shutdown().await;
 }
 
-/// The real network, which counts how often was tried to connect to somebody who is not there.
+/// A wrapper around the real network that counts failed connection attempts.
 struct Counted {
     inner: Arc<dyn Network>,
     failed: Arc<AtomicU64>,
@@ -112,7 +112,8 @@ async fn a_peer_that_is_down_is_not_called_as_fast_as_the_machine_can() {
     while world.environment.clock.now() - began < Duration::from_secs(2) {
         world.add(&[&a, &b], 1).await;
     }
-    // Entries come all the while. With a pause of 50 ms after each failure there are 20 a second, and those of heartbeats.
+    // Entries are appended continuously. A 50 ms pause after each failure allows 20 attempts per second, plus those for
+    // heartbeats.
     let failed = failed.load(Ordering::Relaxed);
     assert!((1..400).contains(&failed), "tried {failed} times in two seconds");
     for member in [a, b] {

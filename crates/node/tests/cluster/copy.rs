@@ -1,4 +1,4 @@
-//! Snapshots and log, copied off a node that runs and replayed elsewhere.
+//! Copying snapshots and the log from a running node, and replaying the copy.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::replay::{lived, proofs, run};
 use crate::snapshots::{eager, purged};
 use crate::world::{World, registry};
 
-/// Begins a copy with the snapshot that it takes to see entries from `from` on.
+/// Starts a copy from the snapshot that is needed to replay the entries from `from` onwards.
 async fn begin(
     world: &World,
     cluster: &dyn Cluster,
@@ -30,7 +30,7 @@ async fn begin(
     (listing, copy.expect("the directory is empty"), start)
 }
 
-/// Takes all of a copy.
+/// Makes a complete copy.
 pub async fn take(world: &World, cluster: &dyn Cluster, directory: &Path, from: Option<Index>) -> CopyListing {
     let (listing, mut snapshot, start) = begin(world, cluster, directory, from).await;
     while start > Index(0) {
@@ -85,10 +85,10 @@ async fn a_node_that_runs_is_replayed_to_the_digest_that_it_names() {
     );
     assert!(proofs.iter().any(|proof| proof.index == mark), "{proofs:?}");
 
-    // From the snapshot on it is less, and comes to the same.
+    // A copy that starts from the snapshot is smaller, and produces the same digest.
     let later = world.data("later");
     let snapshot = listing.snapshots[0].index;
-    // The node may have written an entry of its own meanwhile.
+    // The node may have appended an internal entry in the meantime.
     let again = take(&world, &*a.cluster, &later, Some(snapshot.next())).await;
     let archive = Archive::open(&world.environment, &later, None).expect("it is a copy");
     let too_old = archive.replay(&registry(&[1, 2]), Some(snapshot), None).err();
@@ -104,7 +104,7 @@ async fn a_node_that_runs_is_replayed_to_the_digest_that_it_names() {
         (again.applied, Witness::Asked, again.digest, again.digest)
     );
 
-    // What the node did not say is found out, and nobody serves from a copy.
+    // Replay detects a wrong digest, and a node refuses to serve from a copy.
     store::format::copied::write(
         &*world.environment.disk,
         &whole,

@@ -1,4 +1,4 @@
-//! A byte flips on one node's disk: it says so and is rebuilt, and the others go on.
+//! Corruption on one node's disk: the node reports it and is rebuilt, while the other nodes keep serving.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use node::limits::REBUILDS_MAX;
 
 use crate::world::{World, stop, total};
 
-/// Every file below `directory` whose path has `part` in it, the largest first.
+/// Returns every file under `directory` whose path contains `part`, largest first.
 fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
@@ -22,7 +22,7 @@ fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Flips a bit in the middle of what the file holds.
+/// Flips a bit in the middle of the file's contents, ignoring trailing zeros.
 fn flip(path: &Path) {
     let mut bytes = std::fs::read(path).expect("it can be read");
     let used = bytes.iter().rposition(|byte| *byte != 0).expect("it is not empty") + 1;
@@ -46,7 +46,7 @@ async fn a_state_that_is_damaged_is_rebuilt_from_the_nodes_own_log_or_snapshot()
                 .is_some_and(|name| name.to_string_lossy().starts_with("state"))
         });
         let state = state.expect("there is a state");
-        // Whatever holds rows: journals, tables, and files of large rows.
+        // Corrupt every file that contains rows: journals, tables and the files for large rows.
         for file in files(&state, "") {
             let name = file.to_string_lossy().into_owned();
             if [".jnl", "tables", "blobs"].iter().any(|part| name.contains(part)) {
@@ -86,7 +86,7 @@ async fn a_state_that_lost_rows_without_a_trace_is_found_by_the_scan_and_taken_f
             .write(vec![(TableId(16), bytes::Bytes::from_static(b"all"), Some(row))])
             .expect("a row of its own making");
     }
-    // Nor can its own snapshot help.
+    // Corrupt the snapshots too, so that the node cannot rebuild from local data.
     for snapshot in files(&world.data("c"), ".snapshot") {
         flip(&snapshot);
     }
@@ -120,7 +120,7 @@ async fn a_log_that_is_damaged_stops_the_node_until_it_is_told_to_take_everythin
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(total(&c, Consistency::Linearizable).await.1, "30");
-    // It votes again: with one of the others gone, the cluster needs it.
+    // The node votes again: with another member stopped, the quorum depends on it.
     stop(b).await;
     assert_eq!(world.add(&[&a, &c], 1).await, "31");
     for member in [a, c] {
@@ -179,7 +179,7 @@ async fn a_node_that_cannot_read_what_it_rebuilds_gives_up() {
     stop(a).await;
 }
 
-/// The leader knows that it had confirmed more than the snapshot holds, and must send it that again.
+/// The leader knows that the node acknowledged entries after the snapshot, and must send those entries again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_takes_everything_from_a_snapshot_older_than_what_it_had_confirmed() {
     let world = World::new();
@@ -212,7 +212,7 @@ async fn a_node_that_was_rebuilt_is_not_judged_by_what_it_said_before() {
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&a, change).await;
     world.add(&[&a, &b, &c], 1).await;
-    // The only mark: it stays the one that counts.
+    // This is the only mark, so it remains the one that is compared.
     world.propose(&[&a, &b, &c], machine::Body::MarkDigest).await;
     let (c, reason) = world.start_again("c", c).await;
     assert!(reason.contains("majority of the voters"), "{reason}");
@@ -258,7 +258,7 @@ async fn a_node_that_went_another_way_is_found_by_comparison_and_rebuilt() {
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&a, change).await;
     world.add(&[&a, &b, &c], 1).await;
-    // With the right code it comes to what the others hold.
+    // With the correct code, the node reaches the same state as the others.
     let (c, reason) = world.start_again("c", c).await;
     assert!(reason.contains("majority of the voters"), "{reason}");
     world.agree(&[&a, &b, &c]).await;
@@ -280,7 +280,7 @@ async fn nodes_that_differ_without_a_majority_are_named() {
     a.cluster.scan_disk().await.expect("a's disk is sound");
     assert_eq!(a.cluster.status().troubles, Vec::<String>::new());
     world.add(&[&a, &b], 1).await;
-    // Whoever is asked: a follower has the leader mark where they are compared.
+    // This works on any member: a follower asks the leader to append the mark at which digests are compared.
     for member in [&a, &b] {
         member.cluster.scan_disk().await.expect("its disk is sound");
         let troubles = member.cluster.status().troubles;

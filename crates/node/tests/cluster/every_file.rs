@@ -1,4 +1,5 @@
-//! Every file of a data directory, damaged in every way: the node comes back with all that it had, or says what to do.
+//! Corrupts every file of a data directory in several ways. The node must either recover all its data or report a
+//! remedy.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,12 +16,12 @@ use store::log::LogOptions;
 use crate::world::{Adder, Member, PATIENCE, World, manifest, stop};
 
 const STREAM: &str = "adder.added";
-/// Commands before the snapshot, and after it.
+/// The number of commands before the snapshot, and also after it.
 const HALF: u64 = 5;
-/// Nodes at the same time: most of what one does is waiting for its election.
+/// The number of nodes that run concurrently. Each node spends most of its time waiting for its election.
 const TOGETHER: usize = 8;
 
-/// Tells a stream what it adds.
+/// An adder that also emits each addend to a stream.
 struct Teller;
 
 impl Application for Teller {
@@ -77,7 +78,7 @@ fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(file, bytes).unwrap();
 }
 
-/// Flips a bit of what the file holds.
+/// Flips one bit of the file's contents.
 fn flip(file: &Path, at: impl FnOnce(usize) -> usize) {
     change(file, |bytes| {
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
@@ -87,7 +88,7 @@ fn flip(file: &Path, at: impl FnOnce(usize) -> usize) {
     });
 }
 
-/// Copies a directory, and gives the files in it.
+/// Copies a directory recursively, and returns the paths of the copied files.
 fn copy(from: &Path, to: &Path) -> Vec<PathBuf> {
     fs::create_dir_all(to).unwrap();
     let mut files = Vec::new();
@@ -104,7 +105,7 @@ fn copy(from: &Path, to: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A node that was stopped, with rows, events, a snapshot, and entries behind it.
+/// Creates the data directory of a stopped node, with rows, events, a snapshot, and entries after the snapshot.
 async fn filled(world: &World) {
     let member = world.try_start_with("whole", registry(), None).await.unwrap();
     let plan = PlanApplication {
@@ -126,7 +127,8 @@ async fn filled(world: &World) {
     stop(member).await;
 }
 
-/// What came of it: the node has all, or the words with which it refuses to start.
+/// Starts the node and follows its restarts. Returns `Ok` if it recovers all its data, or else the message with which
+/// it stops.
 async fn see_through(world: &World, name: &str) -> Result<(), String> {
     let mut started = world.try_start_with(name, registry(), None).await;
     loop {
@@ -148,7 +150,7 @@ async fn see_through(world: &World, name: &str) -> Result<(), String> {
     }
 }
 
-/// Whether it has all that it had and finds all of it in order; and how it ended, if it did.
+/// Returns whether the node has all its data and passes a scan, and the reason that it stopped, if it did.
 async fn is_whole(world: &World, member: &Member) -> (Result<(), ()>, Option<Ending>) {
     let looked = async {
         world
@@ -185,7 +187,7 @@ async fn is_whole(world: &World, member: &Member) -> (Result<(), ()>, Option<End
     }
 }
 
-/// What a refusal must tell: one of the ways out.
+/// A startup error must mention one of these remedies.
 const WAYS_OUT: [&str; 4] = [
     "seachange rebuild",
     "seachange restore",
@@ -196,7 +198,7 @@ const WAYS_OUT: [&str; 4] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn every_damage_to_every_file_ends_in_a_whole_node_or_in_what_to_do() {
     let mut world = World::new();
-    // What is copied for each case is small.
+    // Small segments keep the per-case copy cheap.
     world.log = LogOptions {
         segment_bytes: 64 << 10,
         ..LogOptions::default()
@@ -222,7 +224,7 @@ async fn every_damage_to_every_file_ends_in_a_whole_node_or_in_what_to_do() {
             let outcome = outcome.unwrap_or_else(|_| Err("nothing came of it".to_owned()));
             fs::remove_dir_all(world.data(&name)).ok();
             let what = format!("{}: {how}", file.display());
-            // A lone node's rows, events and snapshots all come back from its log.
+            // A single node can rebuild its rows, events and snapshots from its log.
             let must_come_back = ["state", "streams", "snapshots"]
                 .iter()
                 .any(|kind| file.starts_with(kind));

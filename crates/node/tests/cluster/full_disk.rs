@@ -1,5 +1,5 @@
-//! A disk that fills up: writes are refused with a clear error while there is still room for what was promised, reads go
-//! on, and writes too once there is room.
+//! Behavior on a full disk. Writes are rejected with a clear error while space remains for those already accepted.
+//! Reads continue, and writes resume once space is freed.
 
 use std::io;
 use std::path::Path;
@@ -14,15 +14,15 @@ use node::limits::DISK_START_BYTES_MIN;
 use crate::snapshots::{eager, purged};
 use crate::world::{Member, PATIENCE, World, total};
 
-/// The real disk, with as much room as the test says.
+/// A wrapper around the real disk that reports the amount of free space that the test sets.
 struct Tight {
     inner: Arc<dyn Disk>,
     free: Arc<AtomicU64>,
-    /// How often it was asked for it.
+    /// The number of times that the free space was queried.
     asked: Arc<AtomicU64>,
 }
 
-/// Gives the world's disk so much room, and the means to change that.
+/// Makes the world's disk report `free` bytes. Returns handles to the free space and to the query count.
 fn tighten(world: &mut World, free: u64) -> (Arc<AtomicU64>, Arc<AtomicU64>) {
     let (free, asked) = (Arc::new(AtomicU64::new(free)), Arc::new(AtomicU64::new(0)));
     world.environment.disk = Arc::new(Tight {
@@ -81,7 +81,7 @@ fn request() -> Request {
     }
 }
 
-/// Asks until the answer is the one waited for.
+/// Submits commands until the result satisfies `met`.
 async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<(), SubmitError>) -> bool) {
     let waited = timeout(&world.environment, PATIENCE, async {
         loop {
@@ -112,7 +112,7 @@ async fn writes_are_refused_while_the_disk_is_full_and_taken_again_once_there_is
     )
     .await;
     let before = a.cluster.status().applied;
-    // What was acknowledged can be read.
+    // Acknowledged data is still readable.
     assert!(
         total(&a, Consistency::Linearizable)
             .await
@@ -132,13 +132,14 @@ async fn a_change_that_waits_can_be_aborted_while_no_disk_has_room_for_anything_
     let (free, asked) = tighten(&mut world, u64::MAX);
     let [a, b, c] = world.three_of(&[1]).await;
     let all = [&a, &b, &c];
-    // Nobody can run that version.
+    // No node can run version 2.
     let change = world.plan(&all, 2).await;
     world.agree(&all).await;
-    // First so little that the leader takes no commands, so that none is under way; then too little for its followers.
+    // First make the leader reject commands, so that none is in flight. Then reduce the space until the followers
+    // reject entries too.
     for bytes in [world.upkeep.disk_reserve_bytes - 1, world.upkeep.disk_reserve_bytes / 4] {
         free.store(bytes, Ordering::Relaxed);
-        // All look equally often.
+        // All nodes poll the free space at the same interval.
         let before = asked.load(Ordering::Relaxed);
         while asked.load(Ordering::Relaxed) < before + 9 {
             world.environment.sleep(Duration::from_millis(20)).await;
@@ -177,7 +178,7 @@ async fn a_follower_without_room_lets_the_others_go_on_and_catches_up_once_it_ha
     world.switched(&a, change).await;
     world.agree(&[&a, &b, &c]).await;
     free.store(1, Ordering::Relaxed);
-    // It looks from time to time: entries are added until one does not reach it.
+    // The follower only polls its free space periodically, so append entries until it falls behind.
     let mut sum = 0_u64;
     let stuck = timeout(&world.environment, PATIENCE, async {
         while c.cluster.status().last.0 + 20 > a.cluster.status().last.0 {
@@ -198,7 +199,7 @@ async fn a_node_that_starts_on_a_full_disk_waits_until_there_is_room() {
     let mut world = World::new();
     let (free, asked) = tighten(&mut world, 0);
     let (start, room) = (world.start("a", &[1], None), async {
-        // It has been asked more than once, and is still waiting.
+        // The node has polled more than once, so it is still waiting.
         while asked.load(Ordering::Relaxed) < 2 {
             world.environment.sleep(std::time::Duration::from_millis(10)).await;
         }
@@ -232,7 +233,8 @@ async fn a_follower_without_room_takes_no_snapshot_until_it_has_some() {
     for member in [&a, &b] {
         purged(&world, member, c.cluster.status().last).await;
     }
-    // Less than a node needs to start, and just as much, of which a snapshot would take some: it is offered again and again.
+    // Try less than the space needed to start, and then exactly that amount, which a snapshot would reduce. The leader
+    // keeps offering the snapshot.
     for bytes in [1, DISK_START_BYTES_MIN] {
         free.store(bytes, Ordering::Relaxed);
         let ended = timeout(&world.environment, Duration::from_secs(2), c.node.ended()).await;

@@ -1,4 +1,4 @@
-//! What becomes of a node of whose data directory a part is gone.
+//! Startup of a node that has lost part of its data directory.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ fn remove(data: &Path, parts: &[&str]) {
     }
 }
 
-/// The segments of the log, as somebody removes them who takes them for a log of messages.
+/// Deletes the log segments, as an operator might who mistakes them for diagnostic logs.
 fn remove_segments(data: &Path) {
     for entry in std::fs::read_dir(data.join("log")).expect("a log") {
         let path = entry.expect("an entry").path();
@@ -56,7 +56,7 @@ async fn a_voter_without_its_log_is_refused_until_it_is_told_what_to_do() {
         world.agree(&[&a, &b, &c]).await;
         assert_eq!(total(&c, Consistency::Linearizable).await.1, "5");
     }
-    // The directory itself is there, and what it held is not.
+    // The log directory exists, but its segments are missing.
     stop(c).await;
     remove(&world.data("c"), &["state", "snapshots"]);
     remove_segments(&world.data("c"));
@@ -160,7 +160,8 @@ async fn a_first_start_that_was_cut_off_is_begun_again() {
         level: Level(1),
     };
     let first = world.start("first", &[1], None).await;
-    // Cut off after each step: with the identity that is not final, and with the log, even one of another attempt.
+    // Interrupt the first start after each step: with a provisional identity, and with a log, which may be from a
+    // different attempt.
     for (name, cluster, log, join) in [
         ("asked", 0, None, None),
         ("founding", 7, None, None),
@@ -193,7 +194,8 @@ async fn a_node_that_is_told_to_join_itself_says_so_and_one_that_has_a_cluster_g
         text.contains("names this node itself") && text.contains("founds"),
         "{text}"
     );
-    // With the same settings but this one, the same directory founds a cluster, and then they may all be the same.
+    // Without `--join`, the same directory bootstraps a cluster. After that, a `--join` that names the node itself is
+    // harmless.
     stop(world.start("a", &[1], None).await).await;
     stop(world.start("a", &[1], Some(ITSELF)).await).await;
 }
@@ -225,7 +227,7 @@ async fn a_copy_of_a_node_that_runs_is_refused_and_one_that_runs_is_reported() {
         "{text}"
     );
 
-    // While the original is away nobody can tell.
+    // The copy cannot be detected while the original is stopped.
     stop(c).await;
     let copy = world.start("copy", &[1], None).await;
     world

@@ -1,5 +1,5 @@
-//! Whole nodes in one process, over real sockets and real files: what a cluster does as its members come, go, differ, lag
-//! behind, and lose what lay on their disks.
+//! Tests of complete nodes in one process, with real sockets and files. They cover members that join, leave, diverge,
+//! lag, and lose data.
 
 mod collection;
 mod connections;

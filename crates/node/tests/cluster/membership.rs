@@ -1,4 +1,4 @@
-//! Members come, go and differ.
+//! Members that join, leave, restart or run different binaries.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +44,7 @@ async fn a_node_comes_back_with_what_it_had_and_what_it_missed() {
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&c, change).await;
     world.add(&[&a, &b, &c], 1).await;
-    // The leader leaves, and says so.
+    // The leader announces its shutdown.
     a.node.prepare_to_stop().await;
     world
         .until(&b, "another leader", |status, _| {
@@ -54,7 +54,7 @@ async fn a_node_comes_back_with_what_it_had_and_what_it_missed() {
     a.node.shutdown().await;
     drop(a.cluster);
     assert_eq!(world.add(&[&b, &c], 2).await, "3");
-    // It comes back at another address, which the others learn from it.
+    // The node restarts at a different address, and announces it to the other members.
     world.moves("a");
     let a = world.start("a", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
@@ -70,8 +70,8 @@ async fn a_node_comes_back_with_what_it_had_and_what_it_missed() {
     }
 }
 
-/// What it missed keeps it from being elected, and its new address can only be registered with its own help: the node
-/// that is left must find it where it says that it is.
+/// The restarted node cannot be elected because it missed entries, and registering its new address requires its own
+/// vote. The remaining node must therefore contact it at the address that it announces.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_comes_back_elsewhere_completes_the_majority() {
     let world = World::new();
@@ -110,7 +110,7 @@ async fn a_change_waits_for_every_voter_and_says_for_whom_and_why() {
     };
     world.until(&a, "the reason", |_, catalog| failed(catalog)).await;
     assert_eq!(world.add(&members, 1).await, "1", "version 1 goes on meanwhile");
-    // The node is given a binary that can.
+    // Restart the node with a binary that includes version 2.
     b.node.shutdown().await;
     drop(b.cluster);
     let b = world.start("b", &[1, 2], None).await;
@@ -181,7 +181,7 @@ async fn a_stranger_on_the_peer_port_changes_nothing() {
         stream.write_all(garbage).await.expect("it is sent");
         stream.shutdown().await.expect("it is all");
         let mut answer = Vec::new();
-        // However it ends, it ends.
+        // The connection must close, either cleanly or with an error.
         timeout(&world.environment, PATIENCE, stream.read_to_end(&mut answer))
             .await
             .expect("the node closes")
@@ -205,7 +205,7 @@ async fn members_that_all_came_back_elsewhere_find_each_other_through_one_of_the
         stop(member).await;
     }
     names.iter().for_each(|name| world.moves(name));
-    // Only one of them is named to the others: three of five must find each other for a leader.
+    // Each node is given the address of only one member. Three of the five must find each other to elect a leader.
     let b = world.start("b", &[1], None).await;
     let mut members = vec![];
     for name in ["a", "c", "d", "e"] {
@@ -238,7 +238,7 @@ async fn a_new_node_takes_the_place_of_a_lost_one_which_does_not_come_back_as_th
         ..PlanMembers::default()
     };
     let planned = timeout(&world.environment, PATIENCE, async {
-        // The leader takes a member for alive, or for dead, some heartbeats after it is.
+        // The leader detects that a member is up or down only after a few heartbeats.
         while let Decision::Refused { code, reason } = world.propose(&members, Body::PlanMembers(plan.clone())).await {
             assert_eq!(code, "members_degrade", "{reason}");
             world.environment.sleep(Duration::from_millis(20)).await;
@@ -250,12 +250,12 @@ async fn a_new_node_takes_the_place_of_a_lost_one_which_does_not_come_back_as_th
         world.until(member, "the new voters", is_done).await;
     }
     assert_eq!(world.add(&members, 5).await, "6");
-    // What it has on its disk lets it in no more.
+    // The removed node cannot rejoin with its old data directory.
     let c = world.start("c", &[1], None).await;
     assert_eq!(world.add(&members, 1).await, "7");
     let status = c.cluster.status();
     assert!(status.last < a.cluster.status().last, "{status:?}");
-    // A leader that is to go hands over first.
+    // A leader that is being removed transfers leadership first.
     let leader = a.cluster.status().leader.expect("one leads");
     let left: BTreeSet<_> = voters.iter().copied().filter(|node| *node != leader).collect();
     let plan = |degrade| {

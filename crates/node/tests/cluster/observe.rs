@@ -1,4 +1,4 @@
-//! What a node counts and times of itself.
+//! A node's metrics and entry timings.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use sdk::{Application, Command, Context, Refusal, Reply};
 
 use crate::world::{Adder, Member, World};
 
-/// What a node shows of itself.
+/// Returns the node's metrics page.
 fn page_of(member: &Member) -> String {
     let mut page = Page::default();
     member.node.observed().page(&mut page);
@@ -110,7 +110,8 @@ async fn a_checkpoint_is_due_after_so_much_time_spent_on_entries_though_few_byte
     let before = written();
     let mut requests = 0;
     while written() == before {
-        // Many times as many as are needed, since it is written beside what is applied; and fewer than half a minute has.
+        // The limit is far more than needed, because the checkpoint is written concurrently with apply. It is still
+        // less than 30 seconds' worth of commands.
         assert!(requests < 200, "{}", page_of(&a));
         world.add(&[&a], 1).await;
         requests += 1;
@@ -119,7 +120,7 @@ async fn a_checkpoint_is_due_after_so_much_time_spent_on_entries_though_few_byte
     a.node.shutdown().await;
 }
 
-/// Adds like [`Adder`], for a tenth of a second.
+/// An [`Adder`] that advances the clock by 100 ms for each command.
 struct Lengthy(Arc<AtomicU64>);
 
 impl Application for Lengthy {
@@ -129,7 +130,7 @@ impl Application for Lengthy {
     }
 }
 
-/// A clock that goes on by steps, too.
+/// A clock that can also be advanced manually.
 struct Stepped {
     clock: Arc<dyn Clock>,
     ms: Arc<AtomicU64>,

@@ -1,4 +1,4 @@
-//! What reaches another node than the leader goes on over the connection between the two.
+//! Forwarding of requests from a follower to the leader over their peer connection.
 
 use machine::{Body, Decision, Outcome, Request, SubmitError};
 
@@ -28,14 +28,14 @@ async fn a_follower_has_the_leader_take_a_command_and_hears_what_came_of_it() {
     assert!(matches!(failed.map(|reply| reply.outcome), Ok(Outcome::Failed(_))));
     let session = follower.cluster.propose_to(leader, &Body::OpenSession).await;
     assert!(matches!(session, Ok(Decision::SessionOpened { .. })), "{session:?}");
-    // Whoever does not lead takes nothing, and says so.
+    // A node that is not the leader rejects forwarded requests.
     let other = members.iter().rfind(|member| !leads(member)).expect("two follow");
     let refused = follower
         .cluster
         .submit_to(other.cluster.status().node, &request("adder"))
         .await;
     assert!(matches!(refused, Err(SubmitError::NotLeader { .. })), "{refused:?}");
-    // Many at a time, each with its answer, in order.
+    // Pipelined requests are applied in order, and each gets its own response.
     let numbers = 0..2_000;
     let many = numbers.clone().map(|number| Request {
         payload: number.to_string().into(),

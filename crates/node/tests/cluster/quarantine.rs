@@ -1,4 +1,4 @@
-//! An entry at which this program itself fails does not fell a node again and again.
+//! An entry that crashes the server itself must not crash-loop the node.
 
 use machine::{
     Body, Claim, Consistency, Decision, FailureCode, Index, Outcome, Request, Sequence, SkipEntry, SubmitError,
@@ -24,7 +24,7 @@ async fn gone(member: Member) {
     drop(member.cluster);
 }
 
-/// Until the node has applied all that its log holds, and then its total.
+/// Waits until the node has applied its whole log, and returns its total.
 async fn total_at_the_end(world: &World, member: &Member) -> String {
     world
         .until(member, "the end of the log", |status, _| {
@@ -77,7 +77,7 @@ async fn an_entry_that_stopped_a_node_twice_parks_it_until_it_may_try_again() {
     assert_eq!(total(&parked, Consistency::Stale).await.1, "1");
     gone(parked).await;
 
-    // With the note gone and code that does not fail, it goes on, and leaves no note.
+    // After the fault file is removed and the code is fixed, the node continues and writes no new fault file.
     let note = world.data("a").join("fault");
     std::fs::remove_file(&note).expect("the note is there");
     let mended = world.start("a", &[1], None).await;
@@ -103,7 +103,7 @@ async fn a_fault_that_does_not_come_back_is_forgotten_once_its_entry_is_applied(
     gone(mended).await;
 }
 
-/// Starts a node again as often as its program fails, until it stands before the entry.
+/// Restarts the node after each crash until it parks at the failing entry.
 async fn until_parked(world: &World, name: &str, mut member: Member) -> Member {
     loop {
         let stopped = {
@@ -123,8 +123,8 @@ async fn until_parked(world: &World, name: &str, mut member: Member) -> Member {
     }
 }
 
-/// What the leader says to a decision, whoever leads by then. A parked leader hands over now and then: what it has not
-/// answered by then is asked again.
+/// Proposes to skip `entry` on whichever node is the leader, and returns the decision. A parked leader periodically
+/// transfers leadership, so unanswered proposals are retried.
 async fn skip(world: &World, members: &[&Member], entry: Index) -> Decision {
     let body = Body::SkipEntry(SkipEntry {
         entry,
@@ -145,7 +145,7 @@ async fn skip(world: &World, members: &[&Member], entry: Index) -> Decision {
     decided.await.expect("a leader takes it")
 }
 
-/// Submits 666 to whoever leads; gives the session under which that was done.
+/// Submits the poison command (666) to the leader, and returns its idempotency key.
 async fn submit_poison(world: &World, members: &[&Member]) -> Claim {
     let Decision::SessionOpened { session, .. } = world.propose(members, Body::OpenSession).await else {
         panic!("no session");
@@ -202,7 +202,7 @@ async fn an_entry_at_which_every_node_fails_is_skipped_by_all_of_them_and_by_rep
     let skipped = &catalog.skipped[&entry];
     assert_eq!((skipped.commands, skipped.reason.as_str()), (Some(1), "it panics"));
 
-    // A repeat gets the same answer, and what is skipped already is found done.
+    // A retry gets the same reply, and skipping the entry again succeeds without effect.
     let mut repeated = None;
     for member in all {
         if let Ok(reply) = member.cluster.submit(poison(Some(claim))).await {
@@ -217,14 +217,14 @@ async fn an_entry_at_which_every_node_fails_is_skipped_by_all_of_them_and_by_rep
 
     let (applied, digest) = (a.cluster.status().applied, a.cluster.status().digest);
     futures::join!(gone(a), gone(b), gone(c));
-    // Replay passes it by too, although its program would not fail.
+    // Replay also skips the entry, although its code would not crash on it.
     let archive = open(&world, "a").expect("nobody holds it any more");
     let (replay, steps) = run(archive
         .replay(&registry(&[1]), None, Some(applied))
         .expect("from entry 1"));
     let step = steps.iter().find(|step| step.index == entry).expect("it is there");
     assert!(skipped_outcome(&step.replies[0].outcome), "{step:?}");
-    // Others may have been logged behind it since: they are looked at by what production says of them.
+    // More entries may have been appended since. They are verified against the digests that the nodes recorded.
     assert_eq!((replay.applied(), replay.digest()), (applied, digest));
     let (_, steps) = run(archive.replay(&registry(&[1]), None, None).expect("from entry 1"));
     let proofs = proofs(&steps);
@@ -247,7 +247,7 @@ async fn a_node_that_applied_what_is_skipped_is_rebuilt_from_one_that_did_not() 
     assert_eq!(world.add(&[&c], 666).await, "667");
     let (a, b) = futures::join!(until_parked(&world, "a", a), until_parked(&world, "b", b));
     let entry = a.cluster.status().applied.next();
-    // The leader has applied it: nothing is to be skipped.
+    // The leader has applied the entry, so it refuses to skip it.
     let refused = skip(&world, &[&c], entry).await;
     assert!(
         matches!(&refused, Decision::Refused { code: "skip_refused", reason } if reason.contains("the leader has applied")),
@@ -288,7 +288,7 @@ async fn a_second_entry_that_fails_soon_behind_a_skipped_one_is_skipped_too() {
     assert!(matches!(decided, Decision::Done { .. }), "{decided:?}");
     assert_eq!(world.add(&[&a], 1).await, "2");
     assert_eq!(a.cluster.catalog().skipped.len(), 2);
-    // Decided again, it is found done.
+    // Skipping the first entry again succeeds without effect.
     let again = skip(&world, &[&a], first).await;
     assert!(matches!(again, Decision::Done { index } if index < second), "{again:?}");
     gone(a).await;

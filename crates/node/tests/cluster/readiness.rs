@@ -57,7 +57,7 @@ async fn replacement_is_unready_but_learner_is_ready() {
     let learner = world.start("learner", &[1], Some(&a.peer)).await;
     await_readiness(&world, &learner, Ok(())).await;
     lose(&world, "c", c).await;
-    // At another address it waits in case the old node returns.
+    // At a different address, the replacement waits in case the old node returns.
     world.moves("c");
     let c = world.start("c", &[1], Some(&a.peer)).await;
     await_readiness(&world, &c, Err("does not vote yet")).await;

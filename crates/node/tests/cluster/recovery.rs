@@ -1,4 +1,4 @@
-//! A cluster that has lost a majority of its voters for good goes on from a survivor.
+//! Recovery from a surviving member after a majority of the voters is permanently lost.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -32,7 +32,7 @@ async fn two_of_five_go_on_and_a_lost_one_that_comes_back_ends() {
     let dead: BTreeSet<NodeId> = [&c, &d, &e].map(|member| member.cluster.status().node).into();
     let running = node::collect(&world.environment, backend, &world.data("a")).await;
     assert!(running.unwrap_err().contains("in use"));
-    // B lacks what the others acknowledge.
+    // Node b misses a command that the others acknowledge.
     stop(b).await;
     assert_eq!(world.add(&[&a, &c, &d, &e], 4).await, "7");
     world.agree(&[&a, &c, &d, &e]).await;
@@ -75,7 +75,7 @@ async fn two_of_five_go_on_and_a_lost_one_that_comes_back_ends() {
     assert_eq!(a.cluster.catalog().epoch(), 2);
     let b = world.start("b", &[1], None).await;
     world.voters(&a, 2).await;
-    // One of the lost comes back after all, and is told.
+    // A lost node returns, and learns that it was removed.
     let c = world.start("c", &[1], None).await;
     let ended = timeout(&world.environment, PATIENCE, c.node.ended()).await;
     let ended = ended.expect("it ends");

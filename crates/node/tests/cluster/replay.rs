@@ -1,4 +1,4 @@
-//! What lies in the data directory of a node that was stopped, applied again.
+//! Replay of a stopped node's data directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use store::state::{Backend, FjallBackend, FjallOptions};
 
 use crate::world::{Adder, Member, PATIENCE, World, manifest, registry};
 
-/// Every file under a directory, and what it holds.
+/// Returns the contents of every file under `directory`, by path.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
@@ -56,7 +56,8 @@ pub fn proofs(steps: &[Step]) -> Vec<Proof> {
     steps.iter().flat_map(|step| step.proofs.clone()).collect()
 }
 
-/// A node that installed version 1, made 10, switched to version 2, made 10 + 2 * 5, and went back; then 21.
+/// Returns a node with some history, and the index of its mark. The node installs version 1 and adds up to 10, upgrades
+/// to version 2 and reaches 10 + 2 * 5, and then reverts and reaches 21.
 pub async fn lived(world: &World) -> (Member, Index) {
     let a = world.start("a", &[1, 2], None).await;
     let installed = world.plan(&[&a], 1).await;
@@ -163,7 +164,7 @@ async fn each_change_of_the_rules_is_found_at_its_entry_with_the_first_command_b
         assert!(first.index > switch.index && first.place == 0, "{switch:?} {first:?}");
     }
 
-    // From the snapshot on, that part alone comes again, to the same end.
+    // A replay from the snapshot repeats only the later entries, with identical results.
     let starts = steps.iter().flat_map(|step| &step.proofs);
     let snapshot = starts
         .clone()
@@ -185,7 +186,7 @@ async fn each_change_of_the_rules_is_found_at_its_entry_with_the_first_command_b
     );
 }
 
-/// Replays until that is not possible.
+/// Replays until replay stops with an error, and returns the index and the reason.
 fn stops(mut replay: Replay) -> (Index, String) {
     loop {
         match replay.step() {
@@ -266,7 +267,8 @@ async fn what_another_version_would_have_made_of_the_same_commands() {
         compared.push(one);
     }
     let outcomes: Vec<_> = compared.iter().flat_map(|one| &one.outcomes).collect();
-    // 7 under version 1, 5 under version 2, 1 under version 1 again: none of these changes happens in the other one.
+    // Production ran 7 commands under version 1, 5 under version 2, and 1 under version 1 again. The fork ignores those
+    // version changes.
     assert_eq!(outcomes.len(), 13, "{outcomes:#?}");
     let last = outcomes.last().expect("there are some");
     assert_eq!(last.real, Outcome::Applied("21".into()));
@@ -312,7 +314,7 @@ async fn a_recording_is_held_against_any_version_without_the_node() {
         .filter(|step| !step.replies.is_empty())
         .map(|step| step.index)
         .collect();
-    // The 4th command is the first of it; with the 10th ends what version 1 answered.
+    // The recording starts at the 4th command. The 10th is the last one before the upgrade from version 1.
     let record = |last: Index| {
         let replay = archive.replay(&registry, None, Some(commands[2]));
         let (mut replay, _) = run(replay.expect("up to there"));
@@ -436,7 +438,7 @@ async fn a_torn_end_of_the_log_is_read_past_and_left_as_it_is() {
     let (path, bytes) = segments.iter().rfind(is_used).expect("a segment");
     let mut torn = bytes.clone();
     let end = torn.iter().rposition(|byte| *byte != 0).expect("it holds records") + 1;
-    // A later sector of a write whose first one never came.
+    // Simulate a write whose later sector reached the disk but whose first sector did not.
     torn[end + 64..end + 96].fill(0x5a);
     std::fs::write(path, &torn).expect("a file");
     let before = files(&world.data("a"));

@@ -1,4 +1,4 @@
-//! Changes that look after themselves.
+//! Safeguards that block or automatically revert a change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,7 +63,7 @@ async fn what_nobody_confirms_is_taken_back_though_nobody_writes() {
     }
 }
 
-/// Waits until a change is blocked by what is said of a node, and gives it.
+/// Waits until the change has a blocker whose message contains `by`, and returns that message.
 async fn blocked(world: &World, member: &Member, change: ChangeId, by: &str) -> String {
     let blocker = |catalog: &Catalog| {
         let blockers = change::report(catalog, change, TimeMs(0)).blockers.into_iter();
@@ -113,7 +113,7 @@ async fn a_version_on_which_the_program_fails_is_found_before_it_takes_over_and_
     };
     world.propose(&all, Body::ChangeStep(abort)).await;
 
-    // The same where the stored rows are looked at.
+    // A panic during data verification also blocks the change.
     let mut reshaped = manifest(2);
     reshaped.tables[0].shape = Shape(2);
     reshaped.tables[0].converts = vec![Shape(1)];

@@ -1,4 +1,4 @@
-//! Snapshots take the place of a log that was purged.
+//! Snapshots that replace purged log entries.
 
 use machine::{Body, ChangeStep, Consistency, Index, Request, Step, Version};
 
@@ -6,7 +6,7 @@ use crate::copy::take;
 use crate::replay::run;
 use crate::world::{Member, World, registry, total};
 
-/// A snapshot as often as possible, and little of the log kept behind it.
+/// Returns a world that creates snapshots as often as possible and retains few log entries.
 pub fn eager() -> World {
     let mut world = World::new();
     world.upkeep.snapshot_log_bytes = 1;
@@ -14,8 +14,8 @@ pub fn eager() -> World {
     world
 }
 
-/// Waits until the log of a node begins after `index`: some time after the snapshot that replaces it, as a leader keeps
-/// what it is about to send.
+/// Waits until the node's log starts after `index`. The purge can lag behind the snapshot, because a leader retains
+/// entries that it is about to send.
 pub async fn purged(world: &World, member: &Member, index: Index) {
     let log = member.node.log();
     let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
@@ -50,7 +50,7 @@ async fn a_node_that_missed_what_was_purged_and_one_that_joins_late_take_a_snaps
     world.voters(&a, 4).await;
     assert_eq!(world.add(&[&a, &b, &c, &d], 7).await, "210");
     world.agree(&[&a, &b, &c, &d]).await;
-    // What was installed is good to start from again, and to give to others.
+    // The node can restart from the installed snapshot, and can serve it to others.
     d.node.shutdown().await;
     drop(d.cluster);
     let d = world.start("d", &[1], None).await;
@@ -73,7 +73,7 @@ async fn a_single_node_with_a_purged_log_comes_back() {
     purged(&world, &a, Index(20)).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    // Without its snapshots, too: the state has all that is needed.
+    // The node also restarts without its snapshots, because the state is sufficient.
     std::fs::remove_dir_all(world.data("a").join("snapshots")).expect("they are there");
     let a = world.start("a", &[1], None).await;
     assert_eq!(world.add(&[&a], 1).await, "151");
@@ -87,7 +87,7 @@ async fn whoever_asks_is_answered_also_where_nothing_is_applied_yet_and_many_at_
     let a = world.start("a", &[1], None).await;
     let upkeep = a.node.upkeep();
     let asked = async {
-        // A node this young may have applied nothing: then it says so.
+        // A node that has just started may have applied nothing yet, in which case it returns an error.
         upkeep.scan().await.ok();
         upkeep.make().await.ok();
     };
@@ -104,7 +104,7 @@ async fn whoever_asks_is_answered_also_where_nothing_is_applied_yet_and_many_at_
     a.node.shutdown().await;
 }
 
-/// Waits until a node has a snapshot from behind `index`.
+/// Waits until the node has a snapshot with an index greater than `index`.
 async fn snapshot_behind(world: &World, member: &Member, index: Index) {
     let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
         loop {
@@ -129,7 +129,7 @@ async fn replay_can_cross_a_change_for_as_long_as_that_may_take_room() {
     for _ in 0..150 {
         world.add(&[&a], 1).await;
     }
-    // An installation is nothing to be crossed.
+    // The first installation is not retained for replay.
     purged(&world, &a, Index(20)).await;
     let upgraded = world.plan(&[&a], 2).await;
     world.switched(&a, upgraded).await;
@@ -151,7 +151,8 @@ async fn replay_can_cross_a_change_for_as_long_as_that_may_take_room() {
             world.propose(&[&a], Body::ChangeStep(finalize.clone())).await;
         }
     }
-    // A snapshot is shown before those that it replaces are deleted. They are once the next one is made.
+    // A snapshot is listed before the ones that it replaces are deleted. Creating another snapshot guarantees that the
+    // deletion is done.
     a.node.upkeep().make().await.expect("a snapshot");
     let place = world.data("copy");
     let listing = take(&world, &*a.cluster, &place, None).await;
@@ -173,7 +174,7 @@ async fn replay_can_cross_a_change_for_as_long_as_that_may_take_room() {
     a.node.shutdown().await;
     drop(a.cluster);
 
-    // Over a restart, too; and no longer once it takes more than it may.
+    // Retention survives a restart, and ends when the retained data exceeds its limit.
     let a = world.start("a", &[1, 2], None).await;
     snapshot_behind(&world, &a, switch).await;
     assert!(a.node.log().purged().is_none_or(|(purged, _)| purged < switch));

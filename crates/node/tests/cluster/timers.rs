@@ -1,4 +1,4 @@
-//! A command that an application has given itself for later, though who led then does so no more.
+//! Timers that fire after the leader that scheduled them has stopped.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use sdk::{Application, Command, Context, Refusal, Reply};
 
 use crate::world::{Adder, World, stop, total};
 
-/// Adds like [`Adder`], and after a 7 once more, later.
+/// An [`Adder`] that schedules another addition whenever it adds 7.
 struct Later;
 
 impl Application for Later {
@@ -44,7 +44,7 @@ async fn a_timer_runs_once_after_the_leader_has_gone() {
     while total(&b, Consistency::Stale).await.1 != "107" {
         world.environment.sleep(Duration::from_millis(20)).await;
     }
-    // Once, and on every node.
+    // The timer fired exactly once, on every node.
     assert_eq!(world.add(&[&b, &c], 1).await, "108");
     world.agree(&[&b, &c]).await;
     stop(b).await;

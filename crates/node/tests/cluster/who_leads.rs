@@ -1,4 +1,4 @@
-//! Leadership goes where it was asked to, and away from a member that is about to be stopped.
+//! Leadership transfer to a requested member, and away from a drained member.
 
 use machine::{Body, Decision, MemberNote, NodeId, NoteMember};
 
@@ -36,7 +36,7 @@ async fn a_member_leads_once_it_was_asked_to_and_no_more_once_it_is_drained() {
             .await;
     }
     assert_eq!(world.add(&all, 1).await, "2");
-    // Whoever has started again is not about to be stopped.
+    // A restart clears the drained flag.
     let [a, b, c] = members;
     stop(a).await;
     let a = world.start("a", &[1], None).await;

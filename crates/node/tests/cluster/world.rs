@@ -1,4 +1,4 @@
-//! Nodes in one process, and what tests ask of them.
+//! The test harness: a cluster of nodes in one process, with helpers to drive it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use store::log::LogOptions;
 use store::state::{FjallBackend, FjallOptions};
 use tempfile::TempDir;
 
-/// Adds to a total; version 2 adds twice.
+/// An application that adds to a total. Version 2 adds twice the amount.
 pub struct Adder(pub u64);
 
 impl Application for Adder {
@@ -34,7 +34,7 @@ impl Application for Adder {
     }
 }
 
-/// Adds like [`Adder`], and fails at 666.
+/// An [`Adder`] that panics when it adds 666.
 struct Poisoned;
 
 impl Application for Poisoned {
@@ -56,7 +56,7 @@ pub fn registry(versions: &[u32]) -> Registry {
     Registry::new(linked.collect())
 }
 
-/// A clock by which it is later than it is.
+/// A clock whose wall time is ahead by an adjustable offset.
 pub struct Later {
     pub clock: Arc<dyn Clock>,
     pub ms: Arc<AtomicU64>,
@@ -83,25 +83,26 @@ pub struct Member {
     pub peer: String,
 }
 
-/// Where the nodes of one test live.
+/// The environment and data directories of one test's nodes.
 pub struct World {
     pub environment: Environment,
     pub directory: TempDir,
     pub upkeep: UpkeepOptions,
     pub log: LogOptions,
-    /// Where each node listened last.
+    /// The address on which each node last listened.
     addresses: Mutex<BTreeMap<String, String>>,
 }
 
-/// In place of an address to join: the node's own.
+/// A placeholder for the join address that stands for the node's own address.
 pub const ITSELF: &str = "itself";
 
-/// Long enough for a machine that does much else; nothing waits for all of it.
+/// The timeout for all waits. It is generous for busy machines, and a passing test never reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 impl World {
     pub fn new() -> World {
-        // Shown with a test that fails; another test of this process may have begun it already.
+        // The output is shown when a test fails. Another test in this process may already have installed the
+        // subscriber.
         let log = tracing_subscriber::fmt().with_env_filter("info,openraft=error");
         log.with_test_writer().try_init().ok();
         World {
@@ -113,7 +114,7 @@ impl World {
         }
     }
 
-    /// Where a node's data lies.
+    /// Returns the data directory of the named node.
     pub fn data(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -126,21 +127,21 @@ impl World {
         self.try_start_with(name, registry(versions), join).await
     }
 
-    /// A node whose version 1 adds something else than that of the others, although it says it is the same.
+    /// Starts a node whose version 1 computes different results from version 1 on the other nodes.
     pub async fn start_liar(&self, name: &str, join: &str) -> Member {
         let liar = NativeApplication::new("adder", Version(1), Adder(3));
         let started = self.try_start_with(name, Registry::new(vec![liar]), Some(join)).await;
         started.expect("the node starts")
     }
 
-    /// A node whose program itself fails when it is to add 666.
+    /// Starts a node that crashes when it adds 666.
     pub async fn start_poisoned(&self, name: &str, join: Option<&str>) -> Member {
         let poisoned = NativeApplication::new("adder", Version(1), Poisoned).unguarded();
         let started = self.try_start_with(name, Registry::new(vec![poisoned]), join).await;
         started.expect("the node starts")
     }
 
-    /// A node whose program itself fails when version 2 is to add 666, or to bring a row into another shape.
+    /// Starts a node that crashes when version 2 adds 666 or converts a row to another shape.
     pub async fn start_poisoned_later(&self, name: &str, join: Option<&str>) -> Member {
         let adder = NativeApplication::new("adder", Version(1), Adder(1));
         let poisoned = NativeApplication::new("adder", Version(2), Poisoned).unguarded();
@@ -157,12 +158,12 @@ impl World {
         self.try_start_over(name, registry, join, 0).await
     }
 
-    /// A node whose state is found damaged the first few times that it is opened.
+    /// Starts a node whose state is reported as damaged the first `times` times that it is opened.
     pub async fn try_start_damaged(&self, name: &str, times: u32) -> Result<Member, StartError> {
         self.try_start_over(name, registry(&[1]), None, times).await
     }
 
-    /// The process before may not have let go of the port yet.
+    /// Binds `address`, retrying because the previous node may not have released the port yet.
     async fn listen(&self, address: &str) -> Box<dyn environment::Listener> {
         let bound = timeout(&self.environment, PATIENCE, async {
             loop {
@@ -175,7 +176,7 @@ impl World {
         bound.await.expect("a port")
     }
 
-    /// A node comes back elsewhere.
+    /// Makes the named node use a new address at its next start.
     pub fn moves(&self, name: &str) {
         self.addresses.lock().unwrap().remove(name);
     }
@@ -187,7 +188,8 @@ impl World {
         join: Option<&str>,
         damaged: u32,
     ) -> Result<Member, StartError> {
-        // Where it was before, as a real one would be: nodes that all stand before an entry are told of no new address.
+        // Reuse the previous address, as a real node would. If all nodes are parked, they cannot learn of a new
+        // address.
         let before = self.addresses.lock().unwrap().get(name).cloned();
         let listener = self.listen(before.as_deref().unwrap_or("127.0.0.1:0")).await;
         let peer = listener.local_addr().to_string();
@@ -201,7 +203,7 @@ impl World {
             join: join.map(|join| if join == ITSELF { peer.clone() } else { join.to_owned() }),
             zone: String::new(),
             named: join.is_some() && !self.data(name).exists(),
-            // A name says it: few tests have one.
+            // Few tests need a learner, so the name selects it.
             learner: name.starts_with("learner"),
             registry,
             level_max: machine::LEVEL_MAX,
@@ -234,7 +236,7 @@ impl World {
         })
     }
 
-    /// Waits until a node asks to be started again, and does so; gives the reason too.
+    /// Waits until the node requests a restart, and restarts it. Returns the new node and the reason.
     pub async fn start_again(&self, name: &str, member: Member) -> (Member, String) {
         let ending = timeout(&self.environment, PATIENCE, member.node.ended()).await;
         let reason = match ending.expect("the node ends by itself") {
@@ -246,7 +248,7 @@ impl World {
         (self.start(name, &[1], None).await, reason)
     }
 
-    /// Starts a node again as often as it asks for that, until it holds what the others hold.
+    /// Restarts the node whenever it requests that, until its state matches that of `others`.
     pub async fn catch_up(&self, name: &str, mut member: Member, others: &[&Member]) -> Member {
         loop {
             let reason = {
@@ -271,7 +273,7 @@ impl World {
         }
     }
 
-    /// Three voters with version 1 of the application, that could run those.
+    /// Starts three voters that can run `versions`, and installs version 1 of the application.
     pub async fn three_of(&self, versions: &[u32]) -> [Member; 3] {
         let a = self.start("a", versions, None).await;
         let b = self.start("b", versions, Some(&a.peer)).await;
@@ -282,7 +284,7 @@ impl World {
         [a, b, c]
     }
 
-    /// Three voters with the application, and a total of some entries.
+    /// Starts three voters, installs the application, and adds 1 to the total `adds` times.
     pub async fn three(&self, adds: u64) -> [Member; 3] {
         let [a, b, c] = self.three_of(&[1]).await;
         for _ in 0..adds {
@@ -311,7 +313,7 @@ impl World {
         .await;
     }
 
-    /// At the leader, whoever that is by then.
+    /// Proposes an entry on whichever member is the leader.
     pub async fn propose(&self, members: &[&Member], body: Body) -> Decision {
         let proposed = timeout(&self.environment, PATIENCE, async {
             loop {
@@ -375,7 +377,7 @@ impl World {
         }
     }
 
-    /// All come to hold the same: at an equal index an equal digest.
+    /// Waits until all members have applied the same index, and asserts that their digests are equal.
     pub async fn agree(&self, members: &[&Member]) {
         let goal = members
             .iter()
@@ -400,7 +402,8 @@ impl World {
     }
 }
 
-/// Tasks of the node before may not have let go of the store yet, as a process that ends does. Fjall pauses at each attempt.
+/// Opens the state, retrying while tasks of the previous node still hold its lock. A real process would release the
+/// lock on exit. The loop needs no sleep, because Fjall pauses on each attempt.
 fn open_state(clock: &dyn Clock, directory: &Path) -> Result<FjallBackend, store::state::Error> {
     let deadline = clock.now() + PATIENCE;
     loop {

@@ -1,8 +1,8 @@
 /// Slices up to this long are copied by plain loads and stores.
 const SHORT: usize = 63;
 
-/// Appends like `extend_from_slice`. JSON is written in pieces of a few bytes, and for those a guest's `memory.copy` costs
-/// more than all else: engines call out of the guest's code for it.
+/// Appends like `extend_from_slice`, but is faster for short slices. JSON is written a few bytes at a time, and at that
+/// size `memory.copy` dominates the cost, because engines implement it as a call out of the guest.
 #[inline]
 pub(crate) fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     if bytes.len() > SHORT {
@@ -11,12 +11,12 @@ pub(crate) fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     }
     out.reserve(bytes.len());
     let len = out.len();
-    // SAFETY: the room is reserved, and the pieces below are the parts of the length's binary form: together they are
-    // exactly `bytes`, and lie within both.
+    // SAFETY: The capacity is reserved. The copies below correspond to the set bits of the length, so together they
+    // cover exactly `bytes` and stay within both buffers.
     unsafe {
         let mut to = out.as_mut_ptr().add(len);
         let mut from = bytes.as_ptr();
-        // Branches and not a loop, which the compiler would turn into `memory.copy` again.
+        // Use branches rather than a loop, which the compiler would turn back into `memory.copy`.
         macro_rules! piece {
             ($bytes:literal: $($type:ident at $at:literal),+) => {
                 if bytes.len() & $bytes != 0 {

@@ -1,28 +1,28 @@
-//! The guest's allocator. A guest is begun anew for each entry of the log, so what counts is that a small command touches
-//! few pages and never grows the memory: the first blocks come out of an arena inside the module's own (zeroed) memory.
-//! Blocks have sizes of powers of two, and freed ones are kept in one list for each size. All of it is deterministic.
+//! The guest's deterministic allocator. A new guest instance is created for each log entry, so a small command should
+//! touch few pages and never grow the memory. The first blocks therefore come from an arena in the module's initial,
+//! zeroed memory. Block sizes are powers of two, and each size has a free list.
 
 use std::alloc::Layout;
 use std::ptr::{self, NonNull};
 
-/// Bytes of the smallest block, and the alignment of all.
+/// The size of the smallest block in bytes, and the minimum alignment of all blocks.
 const BLOCK_BYTES_MIN: usize = 16;
-/// Sizes of blocks: 16 bytes to 64 MiB, more than which a guest never has.
+/// The number of size classes, from 16 bytes to 64 MiB, which is a guest's maximum memory.
 const SIZES: usize = 23;
 
-/// A stretch of memory: its address and its bytes.
+/// A region of memory: its address and its length in bytes.
 pub(super) type Stretch = (*mut u8, usize);
 
-/// Hands out blocks.
+/// A bump allocator with one free list per size class.
 pub(super) struct Arena {
-    /// Where the untouched part of the current stretch begins, and how much is left of it.
+    /// The start and length of the unused part of the current region.
     fresh: *mut u8,
     fresh_bytes: usize,
-    /// The first of the free blocks of each size; each holds the address of the next in its first bytes.
+    /// The head of each size class's free list. A free block stores the address of the next one in its first bytes.
     free: [*mut u8; SIZES],
 }
 
-/// Number of the size of block that holds the layout; none when there is none so large.
+/// Returns the size class for `layout`, or `None` if the layout is too large.
 fn size_of(layout: Layout) -> Option<usize> {
     let bytes = layout.size().max(BLOCK_BYTES_MIN).checked_next_power_of_two()?;
     let number = (bytes.trailing_zeros() - BLOCK_BYTES_MIN.trailing_zeros()) as usize;
@@ -38,17 +38,17 @@ impl Arena {
         }
     }
 
-    /// A block for the layout; null when `more` gives no more memory.
-    ///
-    /// # Safety
-    /// What `more(bytes)` gives is at least so many bytes, aligned to 16, valid for ever and nobody else's.
+    /// Allocates a block for `layout`. Returns null if `more` cannot provide
+    /// memory. # Safety A region returned by `more(bytes)` must be at least
+    /// `bytes` long, aligned to 16, valid forever, and not used by anything
+    /// else.
     pub(super) unsafe fn allocate(&mut self, layout: Layout, more: impl FnOnce(usize) -> Option<Stretch>) -> *mut u8 {
         let Some(number) = size_of(layout) else {
             return ptr::null_mut();
         };
-        // A block that was freed is only known to be aligned to 16.
+        // A freed block is only guaranteed to be aligned to 16.
         if let Some(block) = NonNull::new(self.free[number]).filter(|_| layout.align() <= BLOCK_BYTES_MIN) {
-            // SAFETY: a free block holds the address of the next one, as `free` wrote it.
+            // SAFETY: `free` stored the address of the next free block in this block.
             self.free[number] = unsafe { block.cast::<*mut u8>().read() };
             return block.as_ptr();
         }
@@ -58,7 +58,7 @@ impl Arena {
             let Some((start, len)) = more(bytes.saturating_add(layout.align())) else {
                 return ptr::null_mut();
             };
-            // A stretch that adjoins is one with what is left; else what is left is given up.
+            // An adjacent region extends the current one. Otherwise, the rest of the current region is abandoned.
             if self.fresh.wrapping_add(self.fresh_bytes) == start {
                 self.fresh_bytes += len;
             } else {
@@ -72,24 +72,24 @@ impl Arena {
         block
     }
 
-    /// Bytes to the next address that is aligned for the layout.
+    /// Returns the number of bytes to the next address that is aligned for `layout`.
     fn padding(&self, layout: Layout) -> usize {
         self.fresh.addr().wrapping_neg() & (layout.align() - 1)
     }
 
-    /// Takes a block back.
+    /// Returns a block to its free list.
     ///
     /// # Safety
-    /// `block` came from `allocate` with this layout, and is not used any more.
+    /// `block` must have come from `allocate` with this layout, and must not be used afterwards.
     pub(super) unsafe fn free(&mut self, block: *mut u8, layout: Layout) {
         if let Some(number) = size_of(layout) {
-            // SAFETY: the block is ours again, has at least 16 bytes and is aligned to 16.
+            // SAFETY: The arena owns the block again. It is at least 16 bytes long and aligned to 16.
             unsafe { block.cast::<*mut u8>().write(self.free[number]) };
             self.free[number] = block;
         }
     }
 
-    /// Whether a block for `layout` also holds `bytes`, so that it need not move.
+    /// Returns whether a block for `layout` can be resized to `bytes` in place.
     pub(super) fn stays(layout: Layout, bytes: usize) -> bool {
         let wanted = Layout::from_size_align(bytes, layout.align());
         wanted.is_ok_and(|wanted| size_of(wanted) == size_of(layout))
@@ -114,22 +114,22 @@ mod global {
     // SAFETY: a guest has one thread.
     unsafe impl Sync for Global {}
 
-    /// Zeroed, so it takes no room in the module.
+    /// The initial arena. It is zeroed, so it does not add to the module's size.
     static IMAGE: Image = Image(UnsafeCell::new([0; IMAGE_BYTES]));
 
     #[global_allocator]
     static GLOBAL: Global = Global(UnsafeCell::new((Arena::new(), false)));
 
-    /// The image first, then pages that the memory grows by.
+    /// Returns a new region: first the initial arena, and then newly grown pages.
     fn more(image_used: &mut bool, bytes: usize) -> Option<Stretch> {
         if !*image_used && bytes <= IMAGE_BYTES {
             *image_used = true;
             return Some((IMAGE.0.get().cast(), IMAGE_BYTES));
         }
-        // Four pages at least, as each call of the host's to grow costs more than the pages.
+        // Grow by at least four pages, because the call to grow costs more than the pages do.
         let pages = bytes.div_ceil(PAGE_BYTES).max(4);
         let before = std::arch::wasm32::memory_grow::<0>(pages);
-        // The engine gives the largest number when it grants none.
+        // `memory.grow` returns `usize::MAX` on failure.
         (before != usize::MAX).then(|| {
             (
                 std::ptr::without_provenance_mut(before * PAGE_BYTES),
@@ -138,17 +138,17 @@ mod global {
         })
     }
 
-    // SAFETY: blocks come from the image and from grown pages, each once; `Arena` hands none out twice.
+    // SAFETY: Blocks come from the initial arena and from grown pages, each of which is used once. `Arena` never returns a block that is in use.
     unsafe impl GlobalAlloc for Global {
         unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-            // SAFETY: one thread, and nothing here allocates.
+            // SAFETY: There is only one thread, and this function does not allocate recursively.
             let (arena, image_used) = unsafe { &mut *self.0.get() };
-            // SAFETY: the stretches are those of `more`.
+            // SAFETY: The regions returned by `more` meet the requirements of `allocate`.
             unsafe { arena.allocate(layout, |bytes| more(image_used, bytes)) }
         }
 
         unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-            // SAFETY: one thread; the caller's promise is the one asked for.
+            // SAFETY: There is only one thread, and the contract of `dealloc` matches that of `free`.
             unsafe { (*self.0.get()).0.free(block, layout) };
         }
 
@@ -161,9 +161,9 @@ mod global {
             // SAFETY: as for `alloc`.
             let moved = unsafe { self.alloc(wanted) };
             if !moved.is_null() {
-                // SAFETY: both blocks hold the smaller of the two sizes, and are two.
+                // SAFETY: The blocks do not overlap, and both are at least as large as the smaller size.
                 unsafe { std::ptr::copy_nonoverlapping(block, moved, layout.size().min(bytes)) };
-                // SAFETY: the caller hands the block over.
+                // SAFETY: The caller transfers ownership of the block.
                 unsafe { self.dealloc(block, layout) };
             }
             moved
@@ -195,7 +195,7 @@ mod tests {
 
         fn allocate(&mut self, layout: Layout) -> *mut u8 {
             let asked = &mut self.asked;
-            // SAFETY: leaked memory is valid for ever and nobody else's.
+            // SAFETY: Leaked memory is valid forever, and nothing else uses it.
             unsafe {
                 self.arena.allocate(layout, |bytes| {
                     asked.push(bytes);
@@ -206,7 +206,7 @@ mod tests {
         }
 
         fn free(&mut self, block: *mut u8, layout: Layout) {
-            // SAFETY: the tests hand in what they got.
+            // SAFETY: The tests free only blocks that they allocated.
             unsafe { self.arena.free(block, layout) };
         }
     }

@@ -3,12 +3,12 @@ use std::cell::RefCell;
 use super::{imports::Imports, messages, reader};
 use crate::{Application, Context, Refusal};
 
-/// First byte of an output: done.
+/// The status byte of a successful output.
 const DONE: u8 = 0;
-/// First byte of an output: the application declined.
+/// The status byte of a refusal.
 const REFUSED: u8 = 1;
 
-/// What lives from call to call within one instance: buffers alone, so that a call after the first allocates little.
+/// The state that persists between calls in one instance. It consists of buffers, so that later calls allocate little.
 struct Guest {
     input: Vec<u8>,
     output: Vec<u8>,
@@ -18,7 +18,7 @@ struct Guest {
 }
 
 thread_local! {
-    // A guest has one thread; this is a plain static there.
+    // A guest has one thread, so this compiles to a plain static.
     static GUEST: RefCell<Guest> = const {
         RefCell::new(Guest {
             input: Vec::new(),
@@ -30,7 +30,7 @@ thread_local! {
     };
 }
 
-/// Export `buffer`: a place for the input of the next call, which begins with it.
+/// Implements the `buffer` export: starts a new call, and returns the address of a buffer for its input.
 #[must_use]
 pub fn buffer(len: usize) -> usize {
     GUEST.with_borrow_mut(|guest| {
@@ -46,7 +46,7 @@ pub fn buffer(len: usize) -> usize {
     })
 }
 
-/// Export `apply`.
+/// Implements the `apply` export.
 pub fn apply(application: &dyn Application, pointer: usize, len: usize) -> u64 {
     call(pointer, len, &mut |input, imports, scratch| {
         let command = reader::command(input)?;
@@ -57,7 +57,7 @@ pub fn apply(application: &dyn Application, pointer: usize, len: usize) -> u64 {
     })
 }
 
-/// Export `query`.
+/// Implements the `query` export.
 pub fn query(application: &dyn Application, pointer: usize, len: usize) -> u64 {
     call(pointer, len, &mut |input, imports, scratch| {
         let query = reader::query(input)?;
@@ -68,14 +68,14 @@ pub fn query(application: &dyn Application, pointer: usize, len: usize) -> u64 {
     })
 }
 
-/// Export `migrate`.
+/// Implements the `migrate` export.
 pub fn migrate(application: &dyn Application, pointer: usize, len: usize) -> u64 {
     call(pointer, len, &mut |input, _, _| {
         Some(application.migrate(reader::migration(input)?))
     })
 }
 
-/// What one call gives; none for an input that breaks the ABI.
+/// The result of one call, or `None` if the input violates the ABI.
 type Outcome = Option<Result<Vec<u8>, Refusal>>;
 
 fn call(pointer: usize, len: usize, run: &mut dyn FnMut(&[u8], &mut Imports, &mut Vec<u8>) -> Outcome) -> u64 {
@@ -90,7 +90,7 @@ fn call(pointer: usize, len: usize, run: &mut dyn FnMut(&[u8], &mut Imports, &mu
         let ours = pointer == input.as_ptr().addr();
         let outcome = if ours { input.get(..len) } else { None }.and_then(|input| run(input, imports, scratch));
         let Some(outcome) = outcome else {
-            // The host broke the ABI: an abort is a trap.
+            // The host violated the ABI. Aborting causes a trap.
             std::process::abort();
         };
         let (first, bytes) = match outcome {
@@ -100,7 +100,7 @@ fn call(pointer: usize, len: usize, run: &mut dyn FnMut(&[u8], &mut Imports, &mu
         output.clear();
         output.push(first);
         output.extend_from_slice(&bytes);
-        // Both fit 32 bits, as this is wasm32.
+        // The pointer and the length each fit in 32 bits on wasm32.
         (output.as_ptr().expose_provenance() as u64) << 32 | output.len() as u64
     })
 }

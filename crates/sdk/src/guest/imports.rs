@@ -1,9 +1,9 @@
 use super::{messages, reader};
 use crate::{Host, scan::PAGE_BYTES};
 
-/// Length that stands for "no key" and "no end".
+/// The length that indicates an absent event key or scan end.
 const NONE: usize = usize::MAX;
-/// What a document's buffer begins with.
+/// The initial capacity of a document buffer.
 const DOCUMENT_BYTES: usize = 1 << 10;
 
 #[link(wasm_import_module = "app_1")]
@@ -43,9 +43,9 @@ unsafe extern "C" {
     safe fn random() -> u64;
 }
 
-/// The host as the guest's imports show it.
+/// The [`Host`] implementation that calls the guest's imports.
 pub(super) struct Imports {
-    /// Pages of scans, kept from one to the next.
+    /// The buffer for scan results, reused between scans.
     page: Vec<u8>,
 }
 
@@ -55,15 +55,15 @@ impl Imports {
     }
 }
 
-/// Lets `fill` write into the whole capacity of `out`, and again into a larger one when it says that it needs that, and
-/// sets the length to what was written. `fill` gives the bytes written, or those needed when that is more than it had.
+/// Calls `fill` with the whole capacity of `out`, retrying with a larger buffer if necessary, and sets the length of
+/// `out`. `fill` returns the number of bytes written, or the number required if that exceeds the capacity.
 fn fill(out: &mut Vec<u8>, capacity: usize, fill: &mut dyn FnMut(*mut u8, usize) -> usize) {
     out.clear();
     out.reserve(capacity);
     loop {
         let written = fill(out.as_mut_ptr(), out.capacity());
         if written <= out.capacity() {
-            // SAFETY: the host has written so many bytes from the beginning of the buffer, which holds them.
+            // SAFETY: The host has initialized the first `written` bytes, which are within the capacity.
             unsafe { out.set_len(written) };
             return;
         }
@@ -71,12 +71,12 @@ fn fill(out: &mut Vec<u8>, capacity: usize, fill: &mut dyn FnMut(*mut u8, usize)
     }
 }
 
-/// A length that came from the host; it cannot be past the address space.
+/// Converts a length from the host, which never exceeds the address space.
 fn length(bytes: i64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-// In all calls below: each pointer stands with the length of the slice or buffer it comes from, and the host keeps none.
+// In all calls below, each pointer is passed with the length of its slice or buffer, and the host does not retain it.
 impl Host for Imports {
     fn get(&mut self, table: &str, key: &[u8], document: &mut Vec<u8>) -> bool {
         let mut found = true;
@@ -134,7 +134,7 @@ impl Host for Imports {
                     capacity,
                 )
             };
-            // Below zero: not even one pair fits, and so many bytes are needed.
+            // A negative result means that the first pair does not fit, and its absolute value is the required size.
             length(written.saturating_abs())
         });
         if reader::pairs(&self.page, visit).is_none() {

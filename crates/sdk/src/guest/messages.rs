@@ -1,16 +1,16 @@
-//! What a guest says beside its answer: the lines that it logs, and why it panicked.
+//! A guest's log lines and panic message.
 //!
-//! The host reads them out of the guest's memory once a call is over, and never writes there. So they take no import, and a
-//! node that does not know of them runs the module like any other, to the same result.
+//! The host reads them from the guest's memory after each call, and never writes to them. They therefore need no
+//! import, and a node that does not support them runs the module with the same result.
 
 use std::cell::{Cell, UnsafeCell};
 use std::fmt::{self, Write};
 
-/// Bytes of the lines that one call may log.
+/// The maximum size of one call's log lines, in bytes.
 const LINES_BYTES: usize = 8 << 10;
-/// Bytes of a panic's text.
+/// The maximum size of a panic message, in bytes.
 const PANIC_BYTES: usize = 1 << 10;
-/// Stands in place of what did not fit.
+/// The marker that replaces log output that did not fit.
 const FULL: &str = "…\n(the rest of what this call logged is left out)\n";
 
 struct Buffer<const N: usize>(UnsafeCell<[u8; N]>);
@@ -21,14 +21,14 @@ unsafe impl<const N: usize> Sync for Buffer<N> {}
 static LINES: Buffer<LINES_BYTES> = Buffer(UnsafeCell::new([0; LINES_BYTES]));
 static PANIC: Buffer<PANIC_BYTES> = Buffer(UnsafeCell::new([0; PANIC_BYTES]));
 
-/// A text as the host reads it: where it lies, and its length.
+/// A string in the layout that the host reads: a pointer and a length.
 #[repr(C)]
 struct Text {
     bytes: *mut u8,
     length: Cell<usize>,
 }
 
-/// What the host finds at the address that the export of that name holds.
+/// The structure at the address in the `app_1_messages` export.
 #[repr(C)]
 struct Messages {
     lines: Text,
@@ -51,28 +51,28 @@ static MESSAGES: Messages = Messages {
 };
 
 impl Text {
-    /// Appends as much of `text` as fits into so many bytes in all, which the buffer must have, and says whether that was
-    /// everything.
+    /// Appends as much of `text` as fits within a total length of `room` bytes, and returns whether all of it fit. The
+    /// buffer must be at least `room` bytes long.
     fn append(&self, text: &str, room: usize) -> bool {
         let start = self.length.get();
         let fitting = text.floor_char_boundary(room.saturating_sub(start));
-        // SAFETY: the buffer has `room` bytes, nobody else reaches it, and `text` cannot lie in it.
+        // SAFETY: The buffer has `room` bytes, nothing else accesses it, and `text` cannot overlap it.
         unsafe { self.bytes.add(start).copy_from_nonoverlapping(text.as_ptr(), fitting) };
         self.length.set(start + fitting);
         fitting == text.len()
     }
 }
 
-/// Begins a call: nothing is said yet.
+/// Clears the messages at the start of a call.
 pub(super) fn begin() {
     MESSAGES.lines.length.set(0);
     MESSAGES.panic.length.set(0);
 }
 
-/// Keeps the texts of panics from now on.
+/// Installs a panic hook that records the panic message.
 pub(super) fn keep_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        // What does not fit is left out.
+        // A message that does not fit is truncated.
         let _ = write!(Panic, "{panic}");
     }));
 }
@@ -88,7 +88,7 @@ impl Write for Panic {
 
 /// Logs a line.
 pub fn log(line: fmt::Arguments<'_>) {
-    // Once there was no room, there is none for the rest of the call.
+    // Once the buffer is full, the call's remaining lines are dropped.
     if MESSAGES.lines.length.get() <= Lines::ROOM && writeln!(Lines, "{line}").is_err() {
         MESSAGES.lines.append(FULL, LINES_BYTES);
     }
@@ -113,10 +113,10 @@ impl Write for Lines {
 mod tests {
     use super::*;
 
-    /// What the host would read.
+    /// Returns the log lines as the host would read them.
     fn lines() -> String {
         let Text { bytes, length } = &MESSAGES.lines;
-        // SAFETY: so many bytes were written there, and this is the only test that writes.
+        // SAFETY: `length` bytes are initialized, and this is the only test that writes to the buffer.
         let bytes = unsafe { std::slice::from_raw_parts(*bytes, length.get()) };
         std::str::from_utf8(bytes).expect("whole characters").to_owned()
     }

@@ -1,4 +1,4 @@
-//! The guest's side of the ABI: what the exports of [`export!`](crate::export) do, on wasm32.
+//! The guest side of the ABI, which implements the exports of [`export!`](crate::export) on wasm32.
 
 #[cfg_attr(not(target_arch = "wasm32"), allow(dead_code))]
 mod append;

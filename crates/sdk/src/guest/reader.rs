@@ -1,6 +1,6 @@
 use crate::{Command, Migration, Query};
 
-/// Reads the input of a call. Nothing is read past its end: none stands for a host that breaks the ABI.
+/// A bounds-checked reader for the input of a call. A result of `None` means that the host violated the ABI.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -55,7 +55,8 @@ pub(super) fn migration(input: &[u8]) -> Option<Migration<'_>> {
     })
 }
 
-/// Shows `visit` the pairs that a scan wrote: `u32le key length, key, u32le document length, document`, one by one.
+/// Calls `visit` for each pair in a scan result. Each pair is encoded as `u32le key length, key, u32le document length,
+/// document`.
 pub(super) fn pairs(bytes: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Option<()> {
     let mut reader = Reader(bytes);
     while !reader.0.is_empty() {

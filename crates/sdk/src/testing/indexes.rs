@@ -1,4 +1,4 @@
-//! Indexes over tables in memory: looked up in all rows each time, which is slow and simple.
+//! Indexes for in-memory tables. Every lookup scans all rows, which is slow but simple.
 
 use std::cmp::Ordering;
 
@@ -8,17 +8,17 @@ use serde_json::Value;
 use super::Rows;
 use crate::Refusal;
 
-/// An index as a test declares it.
+/// An index that a test has declared.
 #[derive(Debug, Clone)]
 pub(super) struct Index {
     /// `TABLE/INDEX`.
     pub(super) name: String,
-    /// JSON pointers.
+    /// The indexed fields, as JSON pointers.
     pub(super) fields: Vec<String>,
     pub(super) unique: bool,
 }
 
-/// What a scan wants.
+/// The filter of an index scan.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Wanted {
@@ -29,12 +29,12 @@ struct Wanted {
     end: Option<Value>,
 }
 
-/// Of no field.
+/// Returns the default for `equals`, which constrains no field.
 fn none() -> Value {
     Value::Array(Vec::new())
 }
 
-/// A row in the order of an index.
+/// A row with its indexed values.
 pub(super) struct Listed<'r> {
     values: Vec<Value>,
     key: &'r [u8],
@@ -46,7 +46,7 @@ impl Index {
         self.name.split('/').next().unwrap_or_default()
     }
 
-    /// All rows, in order.
+    /// Returns all rows in index order.
     pub(super) fn list<'r>(&self, rows: &'r Rows) -> Vec<Listed<'r>> {
         let listed = |(key, document): (&'r Vec<u8>, &'r Vec<u8>)| {
             let fields: Value = serde_json::from_slice(document).unwrap_or_default();
@@ -62,7 +62,7 @@ impl Index {
         all
     }
 
-    /// Why two rows may not be as they are, if there are such.
+    /// Refuses if the index is unique and two rows have the same non-null values.
     pub(super) fn check(&self, rows: &Rows) -> Result<(), Refusal> {
         let is_told = |listed: &Listed<'_>| !listed.values.iter().any(Value::is_null);
         let told: Vec<Listed<'_>> = self.list(rows).into_iter().filter(is_told).collect();
@@ -87,7 +87,8 @@ impl Listed<'_> {
         order(&self.values, values).then_with(|| self.key.cmp(key))
     }
 
-    /// Where it stands, for [`is_within`]: in the form in which a node gives it, though with other bytes for the values.
+    /// Returns the row's index position, for [`is_within`]. It has the same structure as on a node, but encodes the
+    /// values differently.
     pub(super) fn place(&self) -> Vec<u8> {
         let values = serde_json::to_vec(&self.values).expect("they were read as JSON");
         let length = u16::try_from(values.len()).expect("the values of an index are few and short");
@@ -118,7 +119,8 @@ impl Listed<'_> {
     }
 }
 
-/// Whether a row lies behind a bound, or before one: what is wanted, or the place of a row.
+/// Returns whether a row satisfies a bound, which is either a filter or an index position. A position is an exclusive
+/// upper bound if `before` is true, and an inclusive lower bound otherwise.
 pub(super) fn is_within(row: &Listed<'_>, bound: &[u8], before: bool) -> bool {
     if bound.is_empty() {
         return true;
@@ -167,7 +169,7 @@ fn is_equal(one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Kinds in their order.
+/// Returns the sort order of a value's type.
 fn rank(value: &Value) -> u8 {
     match value {
         Value::Null => 0,

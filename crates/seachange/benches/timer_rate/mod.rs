@@ -12,9 +12,9 @@ use sdk::{Application, Command, Context, Refusal, Reply};
 use seachange::package::{Package, PackagedCode, PlanOptions};
 use seachange::{NativeApplication, Running, Server, Version};
 
-/// Commands, timers or expiries of one measurement.
+/// The number of commands, timers or expiries in one measurement.
 const COUNT: u64 = if cfg!(debug_assertions) { 10_000 } else { 200_000 };
-/// Timers or expiries that one command schedules.
+/// The number of timers or expiries that one command schedules.
 const PER_COMMAND: u64 = 1000;
 /// The time for scheduling them, after which all become due together.
 const SET_UP_MS: u64 = 8000;

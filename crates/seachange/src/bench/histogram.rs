@@ -1,13 +1,13 @@
 use std::time::Duration;
 
-/// Latencies in microseconds, counted in buckets no wider than 1/64 of what they hold.
+/// A histogram of latencies in microseconds. A bucket's width is at most 1/64 of its values.
 #[derive(Debug, Clone)]
 pub struct Histogram {
     counts: Vec<u64>,
     total: u64,
 }
 
-/// Buckets for each power of two.
+/// The number of buckets for each power of two.
 const FINE: u64 = 64;
 const FINE_BITS: u32 = FINE.trailing_zeros();
 
@@ -21,7 +21,7 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Counts one.
+    /// Records one latency.
     pub fn record(&mut self, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = usize::try_from(bucket_of(us))
@@ -33,7 +33,7 @@ impl Histogram {
         }
     }
 
-    /// Adds all that another has counted.
+    /// Merges another histogram into this one.
     pub fn add(&mut self, other: &Histogram) {
         for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
             *mine += theirs;
@@ -41,19 +41,19 @@ impl Histogram {
         self.total += other.total;
     }
 
-    /// How many were counted.
+    /// Returns the number of recorded latencies.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// The latency in microseconds that at most the part `1 - quantile` of all exceed; zero when there is none.
+    /// Returns the latency at the given quantile in microseconds, or zero if the histogram is empty.
     #[must_use]
     #[allow(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss
-    )] // a rank of a count
+    )] // the casts only compute a rank
     pub fn quantile_us(&self, quantile: f64) -> u64 {
         let rank = (self.total as f64 * quantile).ceil().max(1.0) as u64;
         let mut seen = 0;
@@ -75,7 +75,7 @@ fn bucket_of(us: u64) -> u64 {
     u64::from(exponent) * FINE + (us >> exponent)
 }
 
-/// The largest value that falls into the bucket.
+/// Returns the largest value in the bucket.
 fn upper_edge(bucket: u64) -> u64 {
     if bucket < 2 * FINE {
         return bucket;

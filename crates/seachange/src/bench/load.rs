@@ -1,4 +1,4 @@
-//! Clients that keep a number of commands on their way.
+//! A load generator that keeps a fixed number of commands in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,12 +14,12 @@ use super::{Histogram, Plan};
 use crate::acknowledgements::Acknowledgements;
 use crate::connection::client_at;
 
-/// Keys over which the writes are spread.
+/// The number of keys over which the writes are spread.
 const KEYS: u64 = 1_000_000;
-/// Commands that one session has on their way at most; a larger number gets more connections.
+/// The maximum number of commands in flight per session. A higher concurrency uses more connections.
 const IN_FLIGHT_MAX: u32 = client::limits::IN_FLIGHT_MAX as u32;
 
-/// A running load.
+/// A running load generator.
 pub struct Load {
     clients: Vec<Arc<Client>>,
     ends: Vec<oneshot::Receiver<Histogram>>,
@@ -34,12 +34,12 @@ struct Shared {
     acknowledged: Arc<Acknowledgements>,
 }
 
-/// What went wrong up to a moment.
+/// Cumulative error and retry counts.
 #[derive(Debug, Clone, Copy)]
 pub struct Counts {
-    /// Commands that ended in an error.
+    /// The number of commands that failed.
     pub errors: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// The number of automatic retries by the clients.
     pub retried: u64,
 }
 
@@ -59,7 +59,7 @@ impl Load {
         for number in 0..connections {
             let client = Arc::new(client_at(addresses, environment)?);
             let (say, end) = oneshot::channel();
-            // What does not divide evenly goes to the first ones.
+            // The first connections take the remainder.
             let in_flight = plan.in_flight / connections + u32::from(number < plan.in_flight % connections);
             let sender = Sender {
                 client: client.clone(),
@@ -78,12 +78,12 @@ impl Load {
         Ok(load)
     }
 
-    /// Whether latencies are counted.
+    /// Enables or disables the recording of latencies.
     pub fn measure(&self, measured: bool) {
         self.shared.measured.store(measured, Ordering::Relaxed);
     }
 
-    /// What went wrong so far.
+    /// Returns the error and retry counts so far.
     pub fn counts(&self) -> Counts {
         Counts {
             errors: self.shared.errors.load(Ordering::Relaxed),
@@ -91,7 +91,7 @@ impl Load {
         }
     }
 
-    /// Sends nothing more, waits for what is on its way, and gives moments and latencies.
+    /// Stops sending, waits for the commands in flight, and returns the acknowledgement times and latencies.
     pub async fn stop(self) -> (Arc<Acknowledgements>, Histogram) {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut latencies = Histogram::default();
@@ -137,7 +137,7 @@ impl Sender {
         latencies
     }
 
-    /// Sends the commands of one batch; gives when that was, how many were acknowledged and how many failed.
+    /// Sends one batch. Returns its start time, and the numbers of acknowledged and failed commands.
     fn send_batch(&mut self) -> impl Future<Output = (Moment, u64, u64)> + use<> {
         let payloads: Vec<Bytes> = (0..self.batch).map(|_| self.payload()).collect();
         let (client, clock) = (self.client.clone(), self.environment.clock.clone());
@@ -152,7 +152,7 @@ impl Sender {
         }
     }
 
-    /// A key among many, then bytes that say nothing.
+    /// Returns a payload that consists of a random key and padding.
     fn payload(&mut self) -> Bytes {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;

@@ -1,4 +1,5 @@
-//! `seachange access`: whether the cluster requires credentials, who one is, and the first administrator.
+//! `seachange access`: shows the caller's identity, creates the first administrator, and controls whether credentials
+//! are required.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,22 +13,22 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::Stopped;
 use crate::{output, owner, secret_file};
 
-/// Commands of `access`.
+/// The subcommands of `access`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show who you are to the cluster, and whether it requires credentials
+    /// Show your identity, and whether the cluster requires credentials
     #[command(after_help = "Example:\n  seachange access show")]
     Show(Arguments),
-    /// Make the first administrator, on a member's machine, and print its token
+    /// Create the first administrator and print its token; run this on a member's machine
     #[command(after_help = BEGIN_HELP)]
     Begin(BeginArguments),
-    /// Where the administrators' credentials are lost: make way for new ones, on the machines of a majority of the voters
+    /// Recover from lost administrator credentials; run this on the machines of a majority of the voters
     #[command(after_help = RECOVER_HELP)]
     Recover(RecoverArguments),
-    /// Require credentials: whoever shows none has only what anonymous was given
+    /// Require credentials; clients without them get only the roles of anonymous
     #[command(after_help = "Examples:\n  seachange access require --dry-run\n  seachange access require")]
     Require(RequireArguments),
-    /// Require none any more: everybody may do everything
+    /// Stop requiring credentials; all clients get full access
     #[command(after_help = "Example:\n  seachange access open")]
     Open(Arguments),
 }
@@ -49,10 +50,9 @@ administrator.";
 /// Flags of `access recover`.
 #[derive(Debug, clap::Args)]
 pub struct RecoverArguments {
-    /// Data directory of the member that --at names
+    /// Data directory of the member given by --at
     #[arg(long, env = "SEACHANGE_DATA", default_value = "./seachange-data", value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
-    /// Where the member is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -60,7 +60,6 @@ pub struct RecoverArguments {
 /// Flags of `access show` and `access open`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -68,16 +67,15 @@ pub struct Arguments {
 /// Flags of `access begin`.
 #[derive(Debug, clap::Args)]
 pub struct BeginArguments {
-    /// Data directory of the member that --at names
+    /// Data directory of the member given by --at
     #[arg(long, env = "SEACHANGE_DATA", default_value = "./seachange-data", value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
     /// Name of the administrator
     #[arg(long, default_value = "admin")]
     pub principal: String,
-    /// A new file for the token, which you alone can read [default: standard output]
+    /// Write the token to a new file that only you can read [default: standard output]
     #[arg(long, value_name = "FILE", value_parser = home::path(), conflicts_with = "json")]
     pub write: Option<PathBuf>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -85,19 +83,18 @@ pub struct BeginArguments {
 /// Flags of `access require`.
 #[derive(Debug, clap::Args)]
 pub struct RequireArguments {
-    /// Only list who would be refused
+    /// List the clients that would be rejected, without changing anything
     #[arg(long)]
     pub dry_run: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Show(Arguments { cluster }) => {
@@ -239,10 +236,10 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
     }
 }
 
-/// What every member has noted, put together.
+/// Returns the denied requests that all members have recorded, merged and sorted by most recent.
 ///
 /// # Errors
-/// No member answers.
+/// Fails if no member responds.
 pub async fn refused_by_all(admin: &Admin) -> anyhow::Result<Vec<RefusedRecord>> {
     let members = admin.members().await.map_err(explain)?;
     let mut all: BTreeMap<(String, String, String, bool), RefusedRecord> = BTreeMap::new();
@@ -279,7 +276,7 @@ pub async fn refused_by_all(admin: &Admin) -> anyhow::Result<Vec<RefusedRecord>>
     Ok(all)
 }
 
-/// For people.
+/// Formats the records as a human-readable table.
 pub fn table<'a>(refused: impl Iterator<Item = &'a RefusedRecord>) -> String {
     let heading = ["last", "times", "who", "from", "what"].map(str::to_owned).to_vec();
     let row = |record: &RefusedRecord| {

@@ -1,4 +1,4 @@
-//! `seachange app`: writing, installing, upgrading and showing applications.
+//! `seachange app`: creates, installs, upgrades and shows applications.
 
 mod again;
 mod clients;
@@ -19,29 +19,29 @@ pub(super) mod warnings;
 
 use environment::Environment;
 
-/// Commands of `app`.
+/// The subcommands of `app`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Write the skeleton of an application, ready to build
+    /// Create a new application project that is ready to build
     New(new::Arguments),
-    /// Write a typed client of an application in Python, TypeScript or Rust
+    /// Generate a typed client for an application in Python, TypeScript or Rust
     Client(clients::Arguments),
-    /// Build an application whenever its sources change, and let a node on this machine run it at once
+    /// Rebuild an application whenever its sources change, and deploy it to a local node
     Dev(dev::Arguments),
     /// Install the first version of an application
     Install(install::InstallArguments),
-    /// Switch an application to its next version while it serves
+    /// Upgrade an application to its next version without downtime
     Upgrade(install::UpgradeArguments),
-    /// Run what was recorded under a version, and say what it does otherwise; without a cluster
+    /// Run recorded commands against a version and report the differences; needs no cluster
     Test(test::TestArguments),
-    /// Show how far rows have come into the newest shape, and set the pace
+    /// Show the progress of converting rows to the newest shape, and set its rate
     Convert(convert::ConvertArguments),
     /// List, retry or cancel the failed timers of an application
     #[command(subcommand, after_help = "Example:\n  seachange app timers failed ledger")]
     Timers(timers::Command),
-    /// Take an application out of service; its data stays
+    /// Remove an application from service, but keep its data
     Remove(remove::RemoveArguments),
-    /// Delete the data of an application that was removed, or of a table that no version in force names
+    /// Delete the data of a removed application, or of a table that the active version no longer declares
     Purge(remove::PurgeArguments),
     /// Show one application: versions, tables, streams, history
     Show(show::ShowArguments),
@@ -50,10 +50,10 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// It was refused, or there was no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::New(arguments) => arguments.run(),

@@ -1,4 +1,4 @@
-//! `seachange audit`: who has asked for what, and what came of it.
+//! `seachange audit`: prints the audit log of requests and their outcomes.
 
 use client::wire::EventRecord;
 use environment::Environment;
@@ -20,18 +20,17 @@ Examples:
 The audit is a stream of the log, kept as long as other streams are. What a node refuses by itself never reaches the log: --refused
 lists that of all members, since each was started.")]
 pub struct Arguments {
-    /// Go on with what is asked for from now on
+    /// Keep printing new records as they arrive
     #[arg(long)]
     pub follow: bool,
-    /// List who was refused by the nodes themselves, and how often
+    /// List the clients that the nodes rejected themselves, with counts
     #[arg(long, conflicts_with = "follow")]
     pub refused: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// An event of the audit, as the log has it.
+/// An event of the audit stream.
 #[derive(Debug, Serialize, Deserialize)]
 struct Told {
     #[serde(default)]
@@ -51,10 +50,10 @@ struct Told {
 }
 
 impl Arguments {
-    /// Prints one line for each.
+    /// Prints one line for each record.
     ///
     /// # Errors
-    /// There is no right to it, or no answer.
+    /// Fails if the caller lacks permission, or if the cluster does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         if self.refused {

@@ -1,4 +1,4 @@
-//! `seachange backup`: everything as of one index, while the cluster serves.
+//! `seachange backup`: backs up a running cluster as of one log index.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,22 +22,22 @@ Example:
 
 It shows every command that was acknowledged before it began. seachange restore makes a new cluster of it.")]
 pub struct Arguments {
-    /// Directory for the backup, new or empty
+    /// Directory for the backup; it must be new or empty
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub to: PathBuf,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Making the snapshot may take this long.
+/// The timeout for creating the snapshot.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(3600);
 
 impl Arguments {
-    /// Copies a snapshot off a node and checks it.
+    /// Copies a snapshot from a node and verifies it.
     ///
     /// # Errors
-    /// The directory is not empty, the cluster gives no snapshot, what arrived is damaged, or the disk failed.
+    /// Fails if the directory is not empty, the cluster provides no snapshot, the copy is corrupt, or a disk operation
+    /// fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let Taken { snapshot, rows } = take(&self.to, &self.cluster, &environment).await?;
         let status = self.cluster.admin(&environment)?.status().await.map_err(explain)?;
@@ -69,13 +69,13 @@ impl Arguments {
     }
 }
 
-/// A backup that was taken.
+/// A completed backup.
 struct Taken {
     snapshot: SnapshotRecord,
     rows: u64,
 }
 
-/// Takes a backup of a cluster.
+/// Creates a backup of a cluster.
 ///
 /// # Errors
 /// See [`Arguments::run`].
@@ -121,7 +121,7 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     Ok(Taken { snapshot, rows })
 }
 
-/// Copies a file of a snapshot, of that name and length, whose bytes from a position on `piece_at` gives. Syncs the
+/// Copies one snapshot file with the given name and length. `piece_at` returns the chunk at a byte offset. Syncs the
 /// file, but not its directory.
 pub(super) async fn copy(
     disk: &dyn Disk,
@@ -147,7 +147,8 @@ pub(super) async fn copy(
     Ok(())
 }
 
-/// Where a file goes. What a server names becomes a path here, so nothing but the names that snapshots have is taken.
+/// Returns the local path for a snapshot file. The name comes from the server, so only names that a snapshot can
+/// contain are accepted.
 fn local(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
     let plain = |part: &str| {
         let safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
@@ -162,7 +163,7 @@ fn local(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
     }
 }
 
-/// Reads everything that was copied and checks it; gives how many rows there are.
+/// Reads and verifies all copied files, and returns the number of rows.
 fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
     let reader = Reader::open(disk, &to.join(SNAPSHOT_FILE))?;
     let header = reader.header().clone();

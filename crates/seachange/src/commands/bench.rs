@@ -11,10 +11,10 @@ use crate::output;
 use crate::quantity::seconds_within;
 use crate::signing_in::Credentials;
 
-/// Commands of `bench`.
+/// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Measure commands: acknowledgements a second, latencies, and the longest time without one
+    /// Measure command throughput, latency, and the longest time without an acknowledgement
     Write(WriteArguments),
 }
 
@@ -24,25 +24,25 @@ pub enum Command {
 Example:
   seachange bench write --seconds 5")]
 pub struct WriteArguments {
-    /// HTTP addresses of the cluster to measure; without it, three nodes are started for it on this machine
+    /// HTTP addresses of the cluster to measure [default: start three nodes on this machine]
     #[arg(long, value_name = "HOST:PORT[,…]", value_delimiter = ',', value_parser = address)]
     pub at: Vec<String>,
-    /// Commands on their way at the same time
+    /// Number of concurrent commands
     #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65536))]
     pub in_flight: u32,
-    /// Connections over which they are spread, each a session of its own
+    /// Number of connections, each with its own session
     #[arg(long, default_value_t = 4, value_name = "C", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub connections: u32,
-    /// Commands that are sent back to back, as one write, and waited for together
+    /// Number of commands that are sent in one write and awaited together
     #[arg(long, default_value_t = 1, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub batch: u32,
-    /// Bytes of one command
+    /// Size of each command in bytes
     #[arg(long, default_value_t = 256, value_name = "B", value_parser = clap::value_parser!(u32).range(16..=1_000_000))]
     pub bytes: u32,
-    /// How long is measured; a second before it is not
+    /// Duration of the measurement, after a warm-up of one second
     #[arg(long, default_value_t = 10, value_name = "S", value_parser = seconds_within::<1, 3600>)]
     pub seconds: u32,
-    /// Have the nodes that are started speak TLS with each other and with the clients
+    /// Use TLS between the started nodes and with the clients
     #[arg(long, conflicts_with = "at")]
     pub tls: bool,
     /// Print the result as one JSON object
@@ -51,14 +51,14 @@ pub struct WriteArguments {
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// It could not be measured.
+    /// Fails if the benchmark cannot run.
     pub async fn run(self, credentials: &Credentials, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Write(arguments) => {
-                // Nodes that are started for it know nobody.
+                // The user's credentials do not apply to nodes that the benchmark starts.
                 let environment = match arguments.at.is_empty() {
                     true => environment,
                     false => credentials.enter(environment)?,

@@ -1,4 +1,4 @@
-//! `seachange cert`: the certificates that a cluster needs, made here, and what a file holds.
+//! `seachange cert`: creates a cluster's certificates locally, and inspects certificate files.
 
 use std::path::{Path, PathBuf};
 
@@ -11,32 +11,30 @@ use crate::config::home;
 use crate::exit::Stopped;
 use crate::{output, quantity};
 
-/// Hours of a day.
 const DAY_HOURS: u64 = 24;
-/// Milliseconds of a day.
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-/// Commands of `cert`.
+/// The subcommands of `cert`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Make an authority of the cluster's own, which issues its certificates
+    /// Create a certificate authority (CA) that issues the cluster's certificates
     #[command(after_help = "Example:\n  seachange cert create-ca")]
     CreateCa(CaArguments),
-    /// Make a node's certificate: good for its name and the hosts under which it is reached
+    /// Create a node certificate that is valid for the node's name and hosts
     #[command(after_help = "Example:\n  seachange cert create-node b --host 10.0.0.2 --host b.example")]
     CreateNode(NodeArguments),
-    /// Make a gateway's certificate: clients trust it, and nodes do not take it for a member's
+    /// Create a gateway certificate, which clients trust but nodes do not accept as a member's
     #[command(after_help = "Example:\n  seachange cert create-gateway front --host sea.example")]
     CreateGateway(NodeArguments),
-    /// Make a client's certificate: its name is that of the principal
+    /// Create a client certificate whose name is the principal
     #[command(after_help = "Example:\n  seachange cert create-client ada --group ops")]
     CreateClient(ClientArguments),
-    /// Show what the certificates in a file say, and when they expire
+    /// Show the certificates in a file, and when they expire
     #[command(after_help = "Example:\n  seachange cert show certs/b.crt")]
     Show(ShowArguments),
 }
 
-/// Where certificates are made, and for how long.
+/// The directory in which certificates are created.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Site {
     /// Directory of the certificates and keys
@@ -47,13 +45,12 @@ pub struct Site {
 /// Flags of `cert create-ca`.
 #[derive(Debug, clap::Args)]
 pub struct CaArguments {
-    /// What it is called
+    /// Name of the certificate authority
     #[arg(long, default_value = "seachange")]
     pub name: String,
-    /// How long it is good
+    /// Validity period
     #[arg(long, default_value = "3650d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
-    /// Where.
     #[command(flatten)]
     pub site: Site,
 }
@@ -61,15 +58,14 @@ pub struct CaArguments {
 /// Flags of `cert create-node` and `cert create-gateway`.
 #[derive(Debug, clap::Args)]
 pub struct NodeArguments {
-    /// Its name; a node's as in seachange serve --name
+    /// Name of the node or gateway; for a node, the same as in seachange serve --name
     pub name: String,
-    /// A host name or address under which it is reached; may be given several times [default: this machine alone]
+    /// Host name or address at which it is reached; can be repeated [default: only this machine]
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
-    /// How long it is good
+    /// Validity period
     #[arg(long, default_value = "365d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
-    /// Where.
     #[command(flatten)]
     pub site: Site,
 }
@@ -77,15 +73,14 @@ pub struct NodeArguments {
 /// Flags of `cert create-client`.
 #[derive(Debug, clap::Args)]
 pub struct ClientArguments {
-    /// The principal
+    /// Name of the principal
     pub name: String,
-    /// A group that it belongs to, which may have roles; may be given several times
+    /// Group that the principal belongs to, to which roles can be granted; can be repeated
     #[arg(long = "group", value_name = "NAME")]
     pub groups: Vec<String>,
-    /// How long it is good
+    /// Validity period
     #[arg(long, default_value = "90d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
-    /// Where.
     #[command(flatten)]
     pub site: Site,
 }
@@ -93,7 +88,7 @@ pub struct ClientArguments {
 /// Flags of `cert show`.
 #[derive(Debug, Parser)]
 pub struct ShowArguments {
-    /// Files in PEM or DER
+    /// Certificate files in PEM or DER format
     #[arg(required = true, value_parser = home::path())]
     pub files: Vec<PathBuf>,
     /// Print JSON
@@ -102,10 +97,10 @@ pub struct ShowArguments {
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// A file cannot be read or written, or is there already.
+    /// Fails if a file cannot be read or written, or already exists.
     pub fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let now_ms = environment.clock.wall_ms();
         match self {
@@ -146,7 +141,7 @@ impl Command {
 type Issue = fn(&Authority, &str, &[String], u32) -> Result<Made, credentials::Error>;
 
 impl NodeArguments {
-    /// Writes the certificate, and gives the flags that name it.
+    /// Writes the certificate and key, and returns the command-line flags that use them.
     fn issue(&self, issue: Issue, now_ms: u64) -> anyhow::Result<String> {
         let NodeArguments { name, site, .. } = self;
         if !machine::manifest::is_name(name) {
@@ -177,7 +172,7 @@ impl Site {
         Authority::open(&path("ca.crt"), &path("ca.key"), now_ms).map_err(refused)
     }
 
-    /// Nothing that is there is written over: a key that is gone does not come back.
+    /// Writes a key and a certificate. Existing files are never overwritten, because a lost key cannot be recovered.
     fn write(&self, name: &str, made: &Made) -> anyhow::Result<()> {
         let is_file_name = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0']);
         if !is_file_name {
@@ -222,7 +217,7 @@ fn days(hours: u64) -> Result<u32, Stopped> {
         })
 }
 
-/// A certificate as it is shown.
+/// A certificate as `cert show --json` prints it.
 #[derive(Serialize)]
 struct Shown<'a> {
     file: String,

@@ -1,4 +1,4 @@
-//! `seachange change`: what is being changed, and the operator's part in it.
+//! `seachange change`: shows and controls cluster changes.
 
 mod splits;
 
@@ -13,7 +13,7 @@ use crate::exit::{Exit, Stopped};
 use crate::output;
 use crate::watch::{Shown, Watch};
 
-/// Commands of `change`.
+/// The subcommands of `change`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// List the changes
@@ -27,19 +27,19 @@ pub enum Command {
     /// Accept the findings that block a change's switch or revert
     #[command(after_help = "Example:\n  seachange change approve 15 --reason 'the new rounding'")]
     Approve(StepArguments),
-    /// Go back to the version before, with everything that was written since
+    /// Roll back to the previous version, keeping all writes made since the switch
     #[command(after_help = "Example:\n  seachange change revert 15")]
     Revert(StepArguments),
-    /// Give up the way back
+    /// Make a change permanent, so that it can no longer be reverted
     #[command(after_help = "Example:\n  seachange change finalize 15")]
     Finalize(StepArguments),
-    /// Let a change stay that is taken back otherwise when its time is up
+    /// Confirm a change that would otherwise be reverted at its deadline
     #[command(after_help = "Example:\n  seachange change confirm 15")]
     Confirm(StepArguments),
-    /// Go on without voters that are down; they make themselves ready when they are back
+    /// Proceed without voters that are down; they prepare the change when they return
     #[command(after_help = "Example:\n  seachange change without 15 c")]
     Without(WithoutArguments),
-    /// Give up a change before its switch
+    /// Cancel a change before its switch
     #[command(after_help = "Example:\n  seachange change abort 15 --reason 'planned too early'")]
     Abort(StepArguments),
 }
@@ -50,10 +50,9 @@ pub enum Command {
 Example:
   seachange change list")]
 pub struct ListArguments {
-    /// With --json: changes of every kind, each with what all kinds have; else only those of applications
+    /// With --json, list changes of every kind with their common fields, instead of only application changes
     #[arg(long, requires = "json")]
     pub all: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -64,7 +63,6 @@ pub struct ShowArguments {
     /// The change's id
     #[arg(value_parser = change_id)]
     pub change: u64,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -78,21 +76,19 @@ pub struct WithoutArguments {
     /// Names of the voters
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Flags of a step.
+/// Flags of `change approve`, `revert`, `finalize`, `confirm` and `abort`.
 #[derive(Debug, clap::Args)]
 pub struct StepArguments {
     /// The change's id
     #[arg(value_parser = change_id)]
     pub change: u64,
-    /// Why, for the change's history
+    /// Reason to record in the change's history
     #[arg(long)]
     pub reason: Option<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -103,10 +99,10 @@ fn change_id(given: &str) -> Result<u64, &'static str> {
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(arguments) => list(arguments, environment).await,
@@ -168,11 +164,11 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
     output::line(output::columns(&rows))
 }
 
-/// Changes of every kind; from a node of the first release those that it has.
+/// Returns the changes of every kind. A node of the first release has only application changes.
 async fn all(admin: &Admin) -> anyhow::Result<Vec<AnyChange>> {
     match admin.all_changes().await {
         Ok(list) => Ok(list.changes),
-        // There "all" is the number of a change, and none.
+        // Such a node parses "all" as a change id, and rejects it.
         Err(error) if matches!(error.code(), Code::Malformed | Code::NotFound | Code::UnknownChange) => {
             let list = admin.changes().await.map_err(explain)?;
             Ok(list.changes.into_iter().map(of_application).collect())
@@ -227,7 +223,7 @@ async fn show(arguments: ShowArguments, environment: Environment) -> anyhow::Res
     Ok(())
 }
 
-/// A change of that number which is none of an application.
+/// Looks up a change by id among all kinds, for changes that do not belong to an application.
 async fn other(admin: &Admin, id: u64) -> anyhow::Result<Option<AnyChange>> {
     Ok(all(admin).await?.into_iter().find(|change| change.id == id))
 }
@@ -290,7 +286,7 @@ fn describe(change: &ChangeRecord, now_ms: u64) -> String {
     output::joined(&lines)
 }
 
-/// What a change of any kind waits for, who is ready, and what happened.
+/// Formats the parts that all kinds of change have: blockers, readiness and history.
 fn common(blockers: &[Blocker], readiness: &[NodeReadiness], history: &[ChangeEvent]) -> Vec<String> {
     let waits = blockers.iter().map(|blocker| format!("waits: {}", blocker.what));
     let ready = readiness.iter().map(|node| {
@@ -308,7 +304,7 @@ fn common(blockers: &[Blocker], readiness: &[NodeReadiness], history: &[ChangeEv
     waits.chain(ready).chain([title]).chain(events).collect()
 }
 
-/// Where it was; what the new version said there stands in the history.
+/// Describes where an automatic revert happened. The new version's error message is in the history.
 fn describe_revert(at: &RevertedAt) -> String {
     let because = at.cause.as_ref().map(|cause| format!(" ({})", cause.code));
     format!(

@@ -1,4 +1,4 @@
-//! `seachange completions`: what makes a shell complete the commands.
+//! `seachange completions`: generates shell completion scripts.
 
 use clap::CommandFactory;
 use clap_complete::Shell;
@@ -11,7 +11,7 @@ use crate::output;
 Example:
   seachange completions bash > ~/.local/share/bash-completion/completions/seachange")]
 pub struct Arguments {
-    /// The shell
+    /// Shell to generate completions for
     pub shell: Shell,
 }
 
@@ -19,7 +19,7 @@ impl Arguments {
     /// Prints the script.
     ///
     /// # Errors
-    /// Standard output is gone.
+    /// Fails if standard output is closed.
     pub fn run(self) -> anyhow::Result<()> {
         let mut script = Vec::new();
         let mut command = super::Arguments::command();

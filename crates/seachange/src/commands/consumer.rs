@@ -1,4 +1,4 @@
-//! `seachange consumer`: where the named consumers of streams stand, and moving them by hand.
+//! `seachange consumer`: shows and manually changes the offsets of named consumers.
 
 use std::str::FromStr;
 
@@ -9,30 +9,30 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::Stopped;
 use crate::output;
 
-/// Commands of `consumer`.
+/// The subcommands of `consumer`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the consumers: where each stands and what it has still to read
+    /// List the consumers, with their offsets and lag
     #[command(after_help = "Example:\n  seachange consumer list --stream ledger.transfers")]
     List(ListArguments),
     /// Show one consumer
     #[command(after_help = "Example:\n  seachange consumer show ledger.transfers audit --json")]
     Show(NamedArguments),
-    /// Move a consumer forward: all events before the offset are done with. One that is not known is made
+    /// Commit an offset, marking all earlier events as processed; creates the consumer if it does not exist
     #[command(after_help = "Example:\n  seachange consumer commit ledger.transfers audit --offset 120")]
     Commit(CommitArguments),
-    /// Put a consumer anywhere, also back: it then gets events again
+    /// Move a consumer to any offset; after moving back, it receives those events again
     #[command(
         after_help = "Examples:\n  seachange consumer reset ledger.transfers audit --to start\n  seachange consumer reset ledger.transfers audit --to 100"
     )]
     Reset(ResetArguments),
-    /// Pin a consumer to a version of events: it gets those that are emitted in a later one as that version
+    /// Pin a consumer to an event version; events of later versions are downcast to it
     #[command(after_help = "Example:\n  seachange consumer pin ledger.transfers audit --event-version 1")]
     Pin(PinArguments),
-    /// Give a consumer events as they were emitted again
+    /// Unpin a consumer, so that it receives events as they were emitted
     #[command(after_help = "Example:\n  seachange consumer unpin ledger.transfers audit")]
     Unpin(NamedArguments),
-    /// Forget a consumer
+    /// Delete a consumer
     #[command(after_help = "Example:\n  seachange consumer remove ledger.transfers audit")]
     Remove(NamedArguments),
 }
@@ -40,22 +40,20 @@ pub enum Command {
 /// Flags of `consumer list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// Only those of this stream
+    /// List only the consumers of this stream
     #[arg(long)]
     pub stream: Option<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Flags that name one consumer.
+/// Flags that identify one consumer.
 #[derive(Debug, clap::Args)]
 pub struct NamedArguments {
-    /// The stream, as in ledger.transfers
+    /// Name of the stream, such as ledger.transfers
     pub stream: String,
-    /// The consumer's name
+    /// Name of the consumer
     pub name: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -63,13 +61,12 @@ pub struct NamedArguments {
 /// Flags of `consumer commit`.
 #[derive(Debug, clap::Args)]
 pub struct CommitArguments {
-    /// Which consumer.
     #[command(flatten)]
     pub named: NamedArguments,
-    /// The event that it reads next: one more than the last that is done with
+    /// Offset of the next event to read: one more than the last processed event
     #[arg(long)]
     pub offset: u64,
-    /// Refuse unless it stands here: two readers under one name then notice each other
+    /// Fail unless this is the current offset, which detects two readers that share a name
     #[arg(long, value_name = "OFFSET")]
     pub expected: Option<u64>,
 }
@@ -77,10 +74,9 @@ pub struct CommitArguments {
 /// Flags of `consumer reset`.
 #[derive(Debug, clap::Args)]
 pub struct ResetArguments {
-    /// Which consumer.
     #[command(flatten)]
     pub named: NamedArguments,
-    /// Where to
+    /// New position of the consumer
     #[arg(long, value_name = "start|end|OFFSET")]
     pub to: Target,
 }
@@ -88,22 +84,21 @@ pub struct ResetArguments {
 /// Flags of `consumer pin`.
 #[derive(Debug, clap::Args)]
 pub struct PinArguments {
-    /// Which consumer.
     #[command(flatten)]
     pub named: NamedArguments,
-    /// The version that it knows
+    /// Event version that the consumer understands
     #[arg(long, value_name = "VERSION")]
     pub event_version: u16,
 }
 
-/// A place in a stream.
+/// A position in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// The first event that is there.
+    /// The first available event.
     Start,
-    /// Behind the last one.
+    /// The position after the last event.
     End,
-    /// An offset.
+    /// An explicit offset.
     At(u64),
 }
 
@@ -123,10 +118,10 @@ impl FromStr for Target {
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(arguments) => list(arguments, environment).await,

@@ -1,4 +1,4 @@
-//! `seachange context`: named clusters, with who one is to each.
+//! `seachange context`: saves cluster addresses and credentials under names.
 
 use std::path::PathBuf;
 
@@ -8,19 +8,19 @@ use crate::exit::Stopped;
 use crate::output;
 use crate::signing_in::Credentials;
 
-/// Commands of `context`.
+/// The subcommands of `context`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Keep under a name where a cluster is, and the credentials that the command line gives for it
+    /// Save a cluster's addresses, and the credentials given on the command line, under a name
     #[command(after_help = ADD_HELP)]
     Add(AddArguments),
-    /// Have every command ask that cluster, unless it says another one
+    /// Select the context that commands use by default
     #[command(after_help = "Examples:\n  seachange context use production\n  seachange context use")]
     Use(UseArguments),
-    /// List them, with a star at the one in use
+    /// List the contexts; the current one is marked with a star
     #[command(after_help = "Example:\n  seachange context list")]
     List(ListArguments),
-    /// Forget one
+    /// Delete a context
     #[command(after_help = "Example:\n  seachange context remove production")]
     Remove(NameArguments),
 }
@@ -35,9 +35,9 @@ They are kept in ~/.config/seachange/contexts.toml, with the paths of the files 
 /// Flags of `context add`.
 #[derive(Debug, clap::Args)]
 pub struct AddArguments {
-    /// Its name
+    /// Name of the context
     pub name: String,
-    /// HTTP addresses of nodes; any of them leads to the cluster
+    /// HTTP addresses of nodes; any one of them is enough to reach the cluster
     #[arg(long, required = true, value_name = "HOST:PORT[,…]", value_delimiter = ',', value_parser = address)]
     pub at: Vec<String>,
 }
@@ -45,7 +45,7 @@ pub struct AddArguments {
 /// Flags of `context use`.
 #[derive(Debug, clap::Args)]
 pub struct UseArguments {
-    /// Its name; left out: none is used any more
+    /// Name of the context; omit it to stop using a context
     pub name: Option<String>,
 }
 
@@ -57,18 +57,18 @@ pub struct ListArguments {
     pub json: bool,
 }
 
-/// The name of one.
+/// Flags of `context remove`.
 #[derive(Debug, clap::Args)]
 pub struct NameArguments {
-    /// Its name
+    /// Name of the context
     pub name: String,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// They cannot be read or written, or there is none of that name.
+    /// Fails if the contexts file cannot be read or written, or if the named context does not exist.
     pub fn run(self, credentials: &Credentials) -> anyhow::Result<()> {
         let mut all = Contexts::load()?;
         match self {

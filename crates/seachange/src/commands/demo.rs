@@ -11,14 +11,14 @@ use crate::local_cluster::LocalCluster;
 use crate::output;
 use crate::quantity::seconds_within;
 
-/// What is shown.
+/// The scenarios of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scene {
-    /// A ledger whose next versions are rehearsed, switched to, and taken back where they are broken
+    /// Upgrade a ledger: rehearse and activate new versions, and revert broken ones
     Versions,
-    /// Resources whose properties move into a table of their own, back, and there for good
+    /// Move the properties of resources into their own table, revert, and then move them permanently
     Tables,
-    /// Resources that another cluster takes over while clients set their properties, and back
+    /// Let another cluster take over while clients keep writing, and then revert
     SideBySide,
 }
 
@@ -30,37 +30,37 @@ Examples:
   seachange demo --scene tables --resources 100000
   seachange demo --scene side-by-side --resources 100000")]
 pub struct Arguments {
-    /// What to show
+    /// Scenario to run
     #[arg(long, value_enum, default_value_t = Scene::Versions)]
     pub scene: Scene,
-    /// How long the transfers run, about; with another scene, how long nothing is changed meanwhile
+    /// Approximate duration of the transfers; in other scenes, how long the load runs without a change
     #[arg(long, default_value_t = 20, value_parser = seconds_within::<5, 3600>, value_name = "N")]
     pub seconds: u32,
-    /// Accounts that are opened
+    /// Number of accounts to open
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000_000), value_name = "N")]
     pub accounts: u32,
-    /// Resources that are imported, with the other scenes
+    /// Number of resources to import, in the scenes tables and side-by-side
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1000..=10_000_000), value_name = "N")]
     pub resources: u32,
-    /// Clients that send commands, one after the other each, with the other scenes
+    /// Number of clients that each send one command at a time, in the scenes tables and side-by-side
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024), value_name = "N")]
     pub clients: u16,
-    /// Rows that move a second, at most, with --scene tables
+    /// Maximum number of rows moved per second, with --scene tables
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000), value_name = "N")]
     pub rows_per_second: Option<u64>,
     /// Print the report as one JSON object
     #[arg(long)]
     pub json: bool,
-    /// Leave the cluster up until Ctrl-C, and say where it is
+    /// Keep the cluster running until Ctrl-C, and print its addresses
     #[arg(long)]
     pub keep: bool,
 }
 
 impl Arguments {
-    /// Runs the demo and prints what it found.
+    /// Runs the demo and prints its report.
     ///
     /// # Errors
-    /// It could not be run, or found something wrong.
+    /// Fails if the demo cannot run, or if it finds a problem.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let length = Duration::from_secs(self.seconds.into());
         match self.scene {
@@ -116,7 +116,7 @@ impl Arguments {
     }
 }
 
-/// The first of them serves.
+/// Prints the nodes' addresses, and example commands for the first cluster, which is the one that serves.
 fn say_where(clusters: &[LocalCluster], scene: Scene) {
     output::progress("\nWhat was started stays up until you press Ctrl-C:");
     for node in clusters.iter().flat_map(LocalCluster::nodes) {

@@ -1,4 +1,4 @@
-//! `seachange doctor`: which node is slow, and why.
+//! `seachange doctor`: diagnoses which node is slow, and why.
 
 use std::time::Duration;
 
@@ -21,19 +21,18 @@ Example:
 It looks at every member twice and names for each that needs attention one cause: unreachable, parked, disk space, fsync, apply,
 network, clock, elections or not ready. Exit code 1 when there is one.")]
 pub struct Arguments {
-    /// Seconds between the two looks: what is shown is what happened in between
+    /// Seconds between the two samples; the results cover this interval
     #[arg(long, default_value_t = 2, value_name = "SECONDS", value_parser = seconds_within::<0, 600>)]
     pub between: u32,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Arguments {
-    /// Looks, and prints what was found.
+    /// Checks the members, and prints the findings.
     ///
     /// # Errors
-    /// No node answers, or one needs attention.
+    /// Fails if no node responds, or if a node needs attention.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let status = self.cluster.admin(&environment)?.status().await.map_err(explain)?;
         let between = Duration::from_secs(self.between.into());
@@ -110,7 +109,7 @@ fn describe(nodes: &[Checked], findings: &[Finding]) -> String {
         true => "* since the node's start: nothing of it happened between the two looks\n",
         false => "",
     };
-    // No node's trouble: it mends itself.
+    // Log time that is ahead of the clocks is not attributed to a node, and resolves itself.
     let ahead_ms = nodes.iter().map(|node| node.log_ahead_ms).max().unwrap_or(0);
     let ahead = log_time::ahead(ahead_ms).map_or_else(String::new, |text| format!("{text}\n"));
     format!("{table}\n{note}\n{ahead}{said}")

@@ -1,4 +1,4 @@
-//! `seachange entry`: entries of the log at which the program fails, and passing them by.
+//! `seachange entry`: skips log entries that crash the server, and lists the skipped ones.
 
 use client::wire::SkippedEntry;
 use environment::Environment;
@@ -8,10 +8,10 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::Stopped;
 use crate::output;
 
-/// Commands of `entry`.
+/// The subcommands of `entry`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Have every node pass by an entry at which the program fails: its commands are answered with an error
+    /// Make every node skip an entry that crashes the server; its commands return an error
     #[command(after_help = SKIP_HELP)]
     Skip(SkipArguments),
     /// List the entries that were skipped
@@ -32,13 +32,13 @@ pub struct SkipArguments {
     /// Index of the entry
     #[arg(value_name = "INDEX", value_parser = clap::value_parser!(u64).range(1..))]
     pub entry: u64,
-    /// Why, for whoever asks for it later
+    /// Reason for skipping the entry, which is recorded
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub reason: String,
-    /// Also where a member has applied it: what that one has done of it is undone, and it is rebuilt from another
+    /// Skip the entry even if a member has applied it; that member's changes are discarded, and it is rebuilt from
+    /// another member
     #[arg(long)]
     pub even_if_applied: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -46,16 +46,15 @@ pub struct SkipArguments {
 /// Flags of `entry skipped`.
 #[derive(Debug, clap::Args)]
 pub struct SkippedArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Skip(arguments) => skip(arguments, environment).await,

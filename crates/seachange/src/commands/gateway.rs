@@ -14,7 +14,7 @@ use crate::interrupt::interrupted;
 use crate::output;
 use crate::signing_in::Credentials;
 
-/// How long requests may take that run when it is stopped.
+/// The time that running requests have to complete when the gateway stops.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 
 /// Flags of `gateway`.
@@ -28,22 +28,22 @@ behind it once the gateway's own name has the role gateway there: seachange role
 It keeps nothing, so several of them behind a load balancer are as good as one.
 `GET /readyz` says whether a cluster serves behind it.")]
 pub struct Arguments {
-    /// HTTP addresses of nodes; where another cluster has taken over from theirs, it is found through them
+    /// HTTP addresses of nodes; if another cluster has taken over from theirs, it is found through them
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
     pub to: Vec<String>,
-    /// Where to serve HTTP and the client protocol
+    /// Address on which to serve HTTP and the client protocol
     #[arg(long, default_value = "127.0.0.1:7000", value_name = "HOST:PORT")]
     pub http: String,
-    /// Serve other machines too, without TLS
+    /// Allow connections from other machines without TLS
     #[arg(long)]
     pub insecure_network: bool,
 }
 
 impl Arguments {
-    /// Runs until it is stopped.
+    /// Runs the gateway until it is stopped.
     ///
     /// # Errors
-    /// No cluster answers, or the port cannot be had.
+    /// Fails if no cluster responds, or if the address cannot be bound.
     pub async fn run(self, credentials: &Credentials, environment: Environment) -> anyhow::Result<()> {
         let keeper = credentials.keeper(&environment)?;
         let speaks = keeper
@@ -62,7 +62,7 @@ impl Arguments {
                 "Give it a certificate (seachange cert create-gateway), listen on loopback, or say --insecure-network.";
             return Err(Stopped::usage(what, remedy).into());
         }
-        // What it asks for itself shows its own credentials. What it passes on shows those of whoever asks, and no others.
+        // The gateway's own requests use its token. Forwarded requests carry only the client's credentials.
         let plaintext = match self.insecure_network {
             true => Plaintext::Accepted,
             false => Plaintext::Refused,

@@ -1,4 +1,4 @@
-//! `seachange get`: one document.
+//! `seachange get`: reads one document.
 
 use client::wire::Consistency;
 use environment::Environment;
@@ -13,36 +13,34 @@ Examples:
   seachange get ledger accounts ada
   seachange get ledger accounts ada --raw > ada.json && cat ada.json")]
 pub struct Arguments {
-    /// The application
+    /// Name of the application
     pub app: String,
-    /// The table
+    /// Name of the table
     pub table: String,
-    /// The key
+    /// Key of the row
     pub key: String,
-    /// Write the document's bytes as they are, and nothing else
+    /// Write only the document's raw bytes
     #[arg(long, conflicts_with = "json")]
     pub raw: bool,
-    /// Write the bytes of the large value that this field of the document refers to, and nothing else
+    /// Write only the bytes of the blob that this field of the document refers to
     #[arg(long, value_name = "FIELD", conflicts_with_all = ["json", "raw"])]
     pub blob: Option<String>,
-    /// How fresh the answer must be.
     #[command(flatten)]
     pub freshness: Freshness,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Flags of every read.
+/// The consistency flag that all read commands share.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Freshness {
-    /// Take what the node asked has applied, instead of asking the leader
+    /// Read the contacted node's local state, which may be out of date, without confirming with the leader
     #[arg(long)]
     pub stale: bool,
 }
 
 impl Freshness {
-    /// What the API calls it.
+    /// Returns the corresponding API value.
     #[must_use]
     pub fn consistency(self) -> Consistency {
         if self.stale {
@@ -54,10 +52,10 @@ impl Freshness {
 }
 
 impl Arguments {
-    /// Prints the document, or with `--json` the row with its index.
+    /// Prints the document, or with `--json` the row and its index.
     ///
     /// # Errors
-    /// There is none, or no answer.
+    /// Fails if the row does not exist, or if the cluster does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let consistency = self.freshness.consistency();

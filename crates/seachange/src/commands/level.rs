@@ -1,4 +1,5 @@
-//! `seachange level`: what the cluster as a whole has switched on, once all of its binaries know it.
+//! `seachange level`: shows and controls the level, which is the set of features that the cluster enables once all its
+//! binaries support them.
 
 use client::wire::{LevelInfo, RaiseRequest};
 use environment::Environment;
@@ -6,19 +7,19 @@ use environment::Environment;
 use crate::connection::{ClusterFlags, explain};
 use crate::output;
 
-/// Commands of `level`.
+/// The subcommands of `level`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show the level, what each node's binary knows, and what stands before the next level
+    /// Show the level, the highest level that each node supports, and what blocks the next level
     #[command(after_help = "Example:\n  seachange level show")]
     Show(Arguments),
-    /// Raise the level by one, permanently: binaries that do not know the new level can no longer start
+    /// Raise the level by one, permanently: binaries that do not support the new level can no longer start
     #[command(after_help = RAISE_HELP)]
     Raise(RaiseArguments),
-    /// Keep the level as it is, so that every node can go back to its old binary
+    /// Hold the current level, so that every node can be rolled back to its old binary
     #[command(after_help = "Example:\n  seachange level hold")]
     Hold(Arguments),
-    /// Let it rise again: by itself ten minutes after the last node has got a newer binary
+    /// Release the hold; the level then rises automatically ten minutes after the last node is upgraded
     #[command(after_help = "Example:\n  seachange level release")]
     Release(Arguments),
 }
@@ -31,7 +32,6 @@ Examples:
 /// Flags of `level show`, `hold` and `release`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -39,22 +39,21 @@ pub struct Arguments {
 /// Flags of `level raise`.
 #[derive(Debug, clap::Args)]
 pub struct RaiseArguments {
-    /// Only say what stands in the way
+    /// Check whether the level can be raised, without raising it
     #[arg(long)]
     pub dry_run: bool,
-    /// A member that is down and will need a newer binary when it comes back; may be given several times
+    /// Proceed without a member that is down, which will need a newer binary when it returns; can be repeated
     #[arg(long, value_name = "NODE")]
     pub without: Vec<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Show(arguments) => show(&arguments.cluster, &environment).await,

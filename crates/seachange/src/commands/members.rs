@@ -1,4 +1,4 @@
-//! `seachange members`: who belongs to the cluster, who votes, and who leads.
+//! `seachange members`: shows and changes the cluster's members, voters and leader.
 
 mod outlook;
 
@@ -12,39 +12,40 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::Stopped;
 use crate::output;
 
-/// How often is looked whether the members have changed.
+/// The poll interval while waiting for a membership change.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// How long that is waited for; a new member may need longer to catch up.
+/// The number of polls before the command stops waiting. A new member may need longer to catch up.
 const LOOKS: u32 = 100;
 
-/// Commands of `members`.
+/// The subcommands of `members`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// List the members
     #[command(after_help = "Example:\n  seachange members list")]
     List(ListArguments),
-    /// Say how to start a new member, and wait until it votes
+    /// Print the command that starts a new member, and wait until it is a voter
     #[command(after_help = "Example:\n  seachange members add d")]
     Add(AddArguments),
-    /// Take a member out for good; it needs not run
+    /// Remove a member permanently; it may be offline
     #[command(after_help = "Example:\n  seachange members remove c")]
     Remove(MemberArguments),
-    /// Put a member in the place of another: one that has joined, or without its name the next that joins under the old one's
+    /// Replace a member with one that has already joined
     #[command(after_help = "Example:\n  seachange members replace c d")]
     Replace(ReplaceArguments),
-    /// Give a member a vote that follows without one
+    /// Promote a learner to voter
     #[command(after_help = "Example:\n  seachange members promote d")]
     Promote(MemberArguments),
-    /// Take a member's vote; it goes on following
+    /// Demote a voter to learner
     #[command(after_help = "Example:\n  seachange members demote d")]
     Demote(MemberArguments),
-    /// Name all that are to vote; however many differ, they change in one step
+    /// Specify the complete set of voters; all differences are applied in one change
     #[command(after_help = "Example:\n  seachange members set d,e,f")]
     Set(SetArguments),
-    /// Have a member lead
+    /// Transfer leadership to a member
     #[command(after_help = "Example:\n  seachange members lead b")]
     Lead(LeadArguments),
-    /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Refused if the quorum needs it
+    /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Rejected if the quorum
+    /// needs it
     #[command(after_help = "Example:\n  seachange members drain b")]
     Drain(DrainArguments),
 }
@@ -52,7 +53,6 @@ pub enum Command {
 /// Flags of `members list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -60,43 +60,40 @@ pub struct ListArguments {
 /// Flags of `members add`.
 #[derive(Debug, clap::Args)]
 pub struct AddArguments {
-    /// The new member's name
+    /// Name of the new member
     pub name: String,
-    /// How.
     #[command(flatten)]
     pub flags: ChangeFlags,
 }
 
-/// Flags of what changes the members.
+/// The flags that all membership changes share.
 #[derive(Debug, clap::Args)]
 pub struct ChangeFlags {
-    /// Show how many members may fail before, during and after it, and change nothing
+    /// Show how many members may fail before, during and after the change, without making it
     #[arg(long)]
     pub dry_run: bool,
-    /// Also where fewer members may fail meanwhile or afterwards
+    /// Allow a change that lowers fault tolerance during or after it
     #[arg(long)]
     pub allow_degraded: bool,
-    /// Change in a single step instead of a joint one: for exactly one voter that comes or goes
+    /// Use a single-step change instead of joint consensus; requires adding or removing exactly one voter
     #[arg(long, conflicts_with = "join_first")]
     pub one_step: bool,
-    /// Let new members vote before they have the data: at once, and until they have it fewer may fail. NAME=HOST:PORT then names one
-    /// whose node does not exist yet, and its peer address
+    /// Make new members voters immediately, which lowers fault tolerance until they catch up. NAME=HOST:PORT then
+    /// specifies a member that has not started yet, with its peer address
     #[arg(long)]
     pub join_first: bool,
-    /// Why, for the record
+    /// Reason to record in the change's history
     #[arg(long)]
     pub reason: Option<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Flags of what is done to one member.
+/// Flags of `members remove`, `promote` and `demote`.
 #[derive(Debug, clap::Args)]
 pub struct MemberArguments {
-    /// Its name or id
+    /// Name or id of the member
     pub member: String,
-    /// How.
     #[command(flatten)]
     pub flags: ChangeFlags,
 }
@@ -104,11 +101,10 @@ pub struct MemberArguments {
 /// Flags of `members replace`.
 #[derive(Debug, clap::Args)]
 pub struct ReplaceArguments {
-    /// Name or id of the one that goes
+    /// Name or id of the member to remove
     pub old: String,
-    /// Name or id of the one that comes: start it with --join first
+    /// Name or id of the new member; start it with --join first
     pub new: Option<String>,
-    /// How.
     #[command(flatten)]
     pub flags: ChangeFlags,
 }
@@ -116,10 +112,9 @@ pub struct ReplaceArguments {
 /// Flags of `members set`.
 #[derive(Debug, clap::Args)]
 pub struct SetArguments {
-    /// Names or ids, with commas between them
+    /// Comma-separated names or ids
     #[arg(value_delimiter = ',', required = true)]
     pub members: Vec<String>,
-    /// How.
     #[command(flatten)]
     pub flags: ChangeFlags,
 }
@@ -127,9 +122,8 @@ pub struct SetArguments {
 /// Flags of `members lead`.
 #[derive(Debug, clap::Args)]
 pub struct LeadArguments {
-    /// Its name or id
+    /// Name or id of the member
     pub member: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -137,21 +131,20 @@ pub struct LeadArguments {
 /// Flags of `members drain`.
 #[derive(Debug, clap::Args)]
 pub struct DrainArguments {
-    /// Its name or id
+    /// Name or id of the member
     pub member: String,
-    /// It stays after all
+    /// Cancel the drain
     #[arg(long)]
     pub end: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
@@ -221,7 +214,7 @@ fn ids<'m>(members: impl Iterator<Item = &'m Member>) -> Vec<String> {
     members.map(|member| member.node.to_string()).collect()
 }
 
-/// The member of that name or id.
+/// Returns the member with this name or id.
 fn one<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, Stopped> {
     let is_meant = |member: &&Member| member.name == name || member.node.to_string() == name;
     let found: Vec<&Member> = members.iter().filter(is_meant).collect();
@@ -262,7 +255,7 @@ fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, S
     Ok(asked(voters))
 }
 
-/// The name and address of one whose node does not exist yet.
+/// Parses `NAME=HOST:PORT`, which specifies a member that has not started yet.
 fn address_of(voter: &str) -> Option<(&str, &str)> {
     voter.rsplit_once('=')
 }
@@ -318,7 +311,8 @@ fn remark(member: &Member) -> String {
     is.chain(lacks).collect::<Vec<_>>().join(", ")
 }
 
-/// As the leader sees them, if it can be asked: only it knows how far the others are.
+/// Returns the leader's member list if the leader is reachable, because only the leader knows the others' replication
+/// progress.
 async fn of_leader(admin: &Admin) -> anyhow::Result<MemberList> {
     let list = admin.members().await.map_err(explain)?;
     let Some(leader) = list.members.iter().find(|member| member.leader) else {
@@ -436,7 +430,7 @@ async fn change(
         return outlook::show(&outlook, cluster.json);
     }
     let id = admin.change_members(&asked).await.map_err(explain)?.change;
-    // One that is taken out does not hear of the end.
+    // Poll a member that remains, because a removed member never learns that the change has ended.
     let stays = |member: &&Member| {
         asked
             .voters
@@ -470,7 +464,7 @@ async fn change(
     Ok(())
 }
 
-/// The change once it has ended, or as it is after some time.
+/// Waits for a change to end, and returns it. After a timeout, returns its current state.
 async fn ended(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
     let mut looks = 0;
     loop {

@@ -1,4 +1,4 @@
-//! `seachange migrate`: rows that come from another cluster.
+//! `seachange migrate`: copies data from another cluster, and takes over its clients.
 
 mod compare;
 mod estimate;
@@ -23,40 +23,40 @@ use crate::package::install_transform;
 use crate::quantity;
 use crate::signing_in::Credentials;
 
-/// The time between two looks at how far it is.
+/// The interval at which a migration's progress is polled.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
-/// Commands of `migrate`.
+/// The subcommands of `migrate`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Copy an application's rows from another cluster, while that one serves
+    /// Copy an application's rows from another cluster while that cluster keeps serving
     Start(Box<StartArguments>),
-    /// Show migrations, and how far they are
+    /// Show migrations and their progress
     #[command(after_help = "Example:\n  seachange migrate show")]
     Show(ShowArguments),
-    /// Let a migration wait
+    /// Pause a migration
     #[command(after_help = "Example:\n  seachange migrate pause 12")]
     Pause(OneArguments),
-    /// Let it go on, and try a row again that could not be taken
+    /// Resume a migration, and retry any row that could not be imported
     #[command(after_help = "Example:\n  seachange migrate resume 12 --skip")]
     Resume(ResumeArguments),
-    /// Stop it for good; what has come stays
+    /// Stop a migration permanently; the copied data is kept
     #[command(after_help = "Example:\n  seachange migrate stop 12")]
     Stop(BothArguments),
-    /// Compare its tables in both clusters, and name the rows that differ
+    /// Compare a migration's tables in both clusters, and list the rows that differ
     #[command(after_help = "Example:\n  seachange migrate compare 12")]
     Compare(BothArguments),
-    /// Write rows as lines of JSON
+    /// Export rows as newline-delimited JSON
     Export(export::ExportArguments),
     /// Take over from another cluster, with all its clients
     Switch(switch::SwitchArguments),
-    /// Let the other cluster take over again, with all that was written since
+    /// Hand back to the other cluster, with all writes made since the switch
     #[command(after_help = "Example:\n  seachange migrate revert")]
     Revert(switch::RevertArguments),
-    /// Give up the way back
+    /// Make the takeover permanent, so that it can no longer be reverted
     #[command(after_help = "Example:\n  seachange migrate finalize")]
     Finalize(switch::BackArguments),
-    /// Have a cluster serve again that has handed over to another one, which is lost
+    /// Make a cluster serve again after it handed over to a cluster that is now lost
     Reopen(switch::ReopenArguments),
 }
 
@@ -72,49 +72,48 @@ Examples:
 --at names the cluster that takes the rows. Both have the application; collections of documents are made. Started again, it copies
 nothing twice. On Ctrl-C it goes on: `seachange migrate show`.")]
 pub struct StartArguments {
-    /// Where nodes of the other cluster serve HTTP; or a file of rows; or etcd, as etcd://HOST:PORT/PREFIX
+    /// Source: HTTP addresses of another cluster's nodes, a file of rows, or etcd as etcd://HOST:PORT/PREFIX
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]")]
     pub from: Vec<String>,
-    /// The application
+    /// Name of the application
     #[arg(long)]
     pub app: String,
-    /// The field that has the key, in a file whose lines are documents
+    /// Field that contains the key, for a file with one document per line
     #[arg(long, value_name = "FIELD")]
     pub key: Option<String>,
-    /// A table there, and its name here if that is another; may be given again, in the order in which they are copied [default: all]
+    /// Source table, optionally with a different target name; can be repeated, and tables are copied in this order
+    /// [default: all]
     #[arg(long = "table", value_name = "TABLE[=TABLE]")]
     pub tables: Vec<String>,
-    /// A jq program that makes each document from {"key", "document"}; null leaves the row out
+    /// jq program that builds each document from {"key", "document"}; a result of null omits the row
     #[arg(long, value_name = "JQ", requires = "tables")]
     pub transform: Option<String>,
-    /// The program that makes the document there again, for the way back after a switch
+    /// jq program that reverses --transform, for replicating writes back after a switch
     #[arg(long, value_name = "JQ", requires = "transform")]
     pub undo: Option<String>,
-    /// Have the application take each row by a command of its own, with the payload {"key", "document"}, or what --transform makes of it
+    /// Import each row with this command of the application; the payload is {"key", "document"}, or the result of
+    /// --transform
     #[arg(long, value_name = "COMMAND", requires = "tables")]
     pub as_command: Option<String>,
-    /// Go on with what changes there, until it is stopped
+    /// Keep copying changes from the source until the migration is stopped
     #[arg(long)]
     pub follow: bool,
-    /// Leave events of its streams behind, which come where all tables are followed
+    /// Do not copy streams (copied by default when all tables are followed)
     #[arg(long, requires = "follow")]
     pub no_events: bool,
-    /// Take so many rows a second, at most
+    /// Copy at most this many rows per second
     #[arg(long, value_name = "N")]
     pub rows_per_second: Option<u64>,
-    /// Stop it where not all rows have come within that time, as in 30m; what has come stays
+    /// Stop the migration if the rows are not all copied within this time, such as 30m; the copied data is kept
     #[arg(long, value_name = "TIME", value_parser = quantity::seconds)]
     pub within: Option<u64>,
-    /// Say how many rows would come from the other cluster, and do nothing
+    /// Count the rows that would be copied from the other cluster, without copying them
     #[arg(long)]
     pub estimate: bool,
-    /// Credentials for the other cluster.
     #[command(flatten)]
     pub remote: RemoteFlags,
-    /// TLS settings for etcd.
     #[command(flatten)]
     pub etcd: EtcdFlags,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -122,19 +121,17 @@ pub struct StartArguments {
 /// Flags of `migrate show`.
 #[derive(Debug, clap::Args)]
 pub struct ShowArguments {
-    /// Its id; left out: all of them
+    /// Id of the migration [default: all]
     pub id: Option<u64>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Flags of whatever is done with one.
+/// Flags of commands that act on one migration.
 #[derive(Debug, clap::Args)]
 pub struct OneArguments {
-    /// Its id
+    /// Id of the migration
     pub id: u64,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -142,12 +139,10 @@ pub struct OneArguments {
 /// Flags of commands that act on one migration and connect to both clusters.
 #[derive(Debug, clap::Args)]
 pub struct BothArguments {
-    /// The migration's id
+    /// Id of the migration
     pub id: u64,
-    /// Credentials for the other cluster.
     #[command(flatten)]
     pub remote: RemoteFlags,
-    /// The addresses of the cluster.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -155,24 +150,23 @@ pub struct BothArguments {
 /// Flags of `migrate resume`.
 #[derive(Debug, clap::Args)]
 pub struct ResumeArguments {
-    /// Its id
+    /// Id of the migration
     pub id: u64,
-    /// Leave the row out that could not be taken
+    /// Skip the row that could not be imported
     #[arg(long)]
     pub skip: bool,
-    /// Take so many rows a second from now on, at most
+    /// Change the maximum number of rows per second
     #[arg(long, value_name = "N")]
     pub rows_per_second: Option<u64>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// A cluster refused, or gave no answer.
+    /// Fails if a cluster rejects the request or does not respond.
     pub async fn run(self, credentials: &Credentials, environment: Environment) -> anyhow::Result<()> {
         let remote = Remote::new(environment.clone(), credentials, self.remote_flags());
         let result = self.dispatch(&remote, credentials.enter(environment)?).await;
@@ -339,7 +333,7 @@ impl StartArguments {
     }
 }
 
-/// What keeps rows from coming, if anything does.
+/// Returns an error if the migration was stopped or cannot make progress.
 fn judge(ended: &MigrationRecord) -> anyhow::Result<()> {
     let id = ended.id;
     let stuck = ended.tables.iter().any(|table| table.stuck.is_some());
@@ -427,7 +421,7 @@ fn describe(table: &MigrationTableRecord) -> String {
     let counts: String = counts
         .map(|(what, count)| format!(", {} {what}", output::grouped(*count)))
         .collect();
-    // Rows that were sent are of no entry.
+    // Uploaded rows have no source index.
     let reached = table.reached.filter(|reached| *reached > 0);
     let reached = reached.map(|index| format!(", as of entry {index} there"));
     let stuck = table.stuck.as_ref();

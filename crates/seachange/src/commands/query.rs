@@ -1,4 +1,4 @@
-//! `seachange query`: a question that the application answers itself.
+//! `seachange query`: runs a read-only query of an application.
 
 use client::wire::QueryOutcome;
 use environment::Environment;
@@ -14,26 +14,24 @@ use crate::output;
 Example:
   seachange query ledger total")]
 pub struct Arguments {
-    /// The application
+    /// Name of the application
     pub app: String,
-    /// The query
+    /// Name of the query
     pub query: String,
-    /// Its payload, as the application reads it
+    /// Payload of the query, in the format that the application expects
     #[arg(default_value = "")]
     pub payload: String,
-    /// How fresh the answer must be.
     #[command(flatten)]
     pub freshness: Freshness,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Arguments {
-    /// Prints the answer, or with `--json` the answer with its index.
+    /// Prints the result, or with `--json` the result and its index.
     ///
     /// # Errors
-    /// The application declined, or there is no answer.
+    /// Fails if the application refuses the query, or if the cluster does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let consistency = self.freshness.consistency();

@@ -1,4 +1,4 @@
-//! `seachange rebuild`: a node that is stopped takes everything from the other members at its next start.
+//! `seachange rebuild`: makes a stopped node rebuild its data from the other members at its next start.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,7 @@ Example:
 
 For a node whose log is damaged: it says so and does not start. Damage to its state or its streams it mends by itself.")]
 pub struct Arguments {
-    /// Directory of the node, which must not run
+    /// Data directory of the node, which must be stopped
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
     /// Print JSON
@@ -26,10 +26,10 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Notes what is to be done.
+    /// Marks the data directory for a rebuild.
     ///
     /// # Errors
-    /// The node runs, knows no other member, or the disk failed.
+    /// Fails if the node is running or knows no other member, or if a disk operation fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         node::order_rebuild(&environment.disk, &self.data, "an operator asked for it")
             .map_err(|error| Stopped::failed(error, ""))?;

@@ -1,4 +1,5 @@
-//! `seachange recover`: a cluster that has lost a majority of its voters for good goes on from what a survivor holds.
+//! `seachange recover`: restarts a cluster from a surviving member after it has permanently lost a majority of its
+//! voters.
 
 mod plan;
 mod survivor;
@@ -17,13 +18,13 @@ use crate::output;
 pub use plan::Plan;
 pub use survivor::Survivor;
 
-/// Commands of `recover`.
+/// The subcommands of `recover`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Tell what a survivor holds, which must not run
+    /// Print the state of a surviving member, which must be stopped
     #[command(after_help = "Example:\n  seachange recover collect --data ./a > a.json")]
     Collect(CollectArguments),
-    /// Choose the survivor to go on from, and show what may be lost
+    /// Choose the survivor to recover from, and show what may be lost
     #[command(after_help = "\
 Example:
   seachange recover plan a.json --destroyed b --destroyed c > plan.json
@@ -31,7 +32,7 @@ Example:
 Give what `recover collect` told of every survivor, and name every other voter as destroyed. Those must never run again, or be cut off
 for good: a majority of them that lives on elsewhere goes on taking commands.")]
     Plan(PlanArguments),
-    /// Do as a plan says, in the survivor's directory; then start it
+    /// Apply a plan to the survivor's data directory; then start the survivor
     #[command(after_help = "Example:\n  seachange recover apply plan.json --data ./a")]
     Apply(ApplyArguments),
 }
@@ -39,7 +40,7 @@ for good: a majority of them that lives on elsewhere goes on taking commands.")]
 /// Flags of `recover collect`.
 #[derive(Debug, clap::Args)]
 pub struct CollectArguments {
-    /// Directory of the survivor
+    /// Data directory of the survivor
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
 }
@@ -47,13 +48,13 @@ pub struct CollectArguments {
 /// Flags of `recover plan`.
 #[derive(Debug, clap::Args)]
 pub struct PlanArguments {
-    /// What `recover collect` told of each survivor
+    /// Output of `recover collect`, one file for each survivor
     #[arg(required = true, value_name = "FILE", value_parser = home::path())]
     pub survivors: Vec<PathBuf>,
-    /// Name or id of a member that is gone for good, and will never run again
+    /// Name or id of a member that is permanently lost and will never run again
     #[arg(long, value_name = "MEMBER")]
     pub destroyed: Vec<String>,
-    /// Why, for the record
+    /// Reason for the recovery, which is recorded
     #[arg(long, default_value = "")]
     pub reason: String,
 }
@@ -61,19 +62,19 @@ pub struct PlanArguments {
 /// Flags of `recover apply`.
 #[derive(Debug, clap::Args)]
 pub struct ApplyArguments {
-    /// The plan
+    /// Output of `recover plan`
     #[arg(value_name = "FILE", value_parser = home::path())]
     pub plan: PathBuf,
-    /// Directory of the survivor that it names, which must not run
+    /// Data directory of the survivor that the plan names, which must be stopped
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// A file cannot be read, the plan cannot be, or the directory is not as it was planned with.
+    /// Fails if a file cannot be read, no valid plan exists, or the data directory no longer matches the plan.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Collect(CollectArguments { data }) => {
@@ -111,10 +112,10 @@ impl Command {
     }
 }
 
-/// Opens the state of a node that does not run.
+/// Opens the state store of a stopped node.
 ///
 /// # Errors
-/// What the store says.
+/// Returns any error of the store.
 pub(super) fn backend(directory: &Path) -> Result<Arc<dyn Backend>, BackendError> {
     let backend = FjallBackend::open(directory, FjallOptions::default())?;
     Ok(Arc::new(backend) as Arc<dyn Backend>)

@@ -1,4 +1,5 @@
-//! `seachange replay`: the log of a node, copied off it or lying in its directory, applied again in memory.
+//! `seachange replay`: applies a node's log again in memory, from its data directory or from a copy taken while it
+//! runs.
 
 mod compare;
 mod copying;
@@ -31,7 +32,7 @@ use show::Show;
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
-    /// Data directory of a node that does not run, or a copy of one; nothing in it is written
+    /// Data directory of a stopped node, or a copy of one; it is not modified
     #[arg(
         long,
         value_name = "DIRECTORY",
@@ -40,46 +41,46 @@ pub struct Arguments {
         conflicts_with = "from"
     )]
     pub data: Option<PathBuf>,
-    /// HTTP address of a node that runs: its snapshot and log are copied off it, and its digest is compared
+    /// HTTP address of a running node; its snapshot and log are copied, and its digest is compared
     #[arg(long, value_name = "URL", value_parser = copying::address)]
     pub from: Option<String>,
-    /// Keep the copy in this directory, new or empty, to be replayed with --data again [default: a temporary one]
+    /// Keep the copy in this new or empty directory, for later use with --data [default: a temporary directory]
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path(), requires = "from", conflicts_with = "data")]
     pub keep: Option<PathBuf>,
-    /// Show what happens from this entry on; begin with the newest state from before it
+    /// Show results from this entry on, starting from the newest state before it
     #[arg(long, value_name = "INDEX", value_parser = entry())]
     pub from_index: Option<u64>,
-    /// Stop behind this entry [default: the last that is known to be committed]
+    /// Stop after this entry [default: the last entry that is known to be committed]
     #[arg(long, value_name = "INDEX", value_parser = entry())]
     pub to_index: Option<u64>,
-    /// Stop behind this entry to look at what there is, or to try another version from the next one on
+    /// Stop after this entry to inspect the state, or to try another version from the next entry on
     #[arg(long, value_name = "INDEX", value_parser = entry())]
     pub at_index: Option<u64>,
     /// Print the rows of a table as of --at-index
     #[arg(long, value_name = "APP/TABLE", value_parser = table, requires = "at_index", conflicts_with = "package")]
     pub table: Option<Table>,
-    /// Print the last events of a stream as of --at-index, of those that the replay came by
+    /// Print the last replayed events of a stream as of --at-index
     #[arg(long, value_name = "STREAM", requires = "at_index", conflicts_with = "package")]
     pub events: Option<String>,
-    /// Try the version in this directory: what would it have made of the commands behind --at-index?
+    /// Run the commands after --at-index with the version in this directory, and compare the results
     #[arg(long = "use", value_name = "DIRECTORY", value_parser = home::path(), requires = "at_index")]
     pub package: Option<PathBuf>,
-    /// Print what differs, not only how much
+    /// Print the differences, not only their number
     #[arg(long, requires = "package")]
     pub diff: bool,
-    /// Keep the commands of an application, from --from-index on, with what came of them, in a new file for `app test`
+    /// Record an application's commands and results from --from-index on to a new file, for `app test`
     #[arg(long, value_name = "FILE", value_parser = home::path(), requires = "from_index", conflicts_with = "at_index")]
     pub record: Option<PathBuf>,
-    /// The application to record [default: the only one]
+    /// Application to record [default: the only one]
     #[arg(long, value_name = "NAME", requires = "record")]
     pub app: Option<String>,
-    /// At most so many rows, events, or differences of one kind
+    /// Maximum number of rows, events, or differences of each kind to print
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: u32,
-    /// Do not compare with the node's own checkpoint, which is read in a temporary copy as large as the state
+    /// Skip the comparison with the node's own checkpoint, which needs a temporary copy as large as the state
     #[arg(long)]
     pub no_checkpoint: bool,
-    /// Print JSON, one object a line
+    /// Print JSON, one object per line
     #[arg(long)]
     pub json: bool,
 }
@@ -99,12 +100,12 @@ snapshots, in the node's own checkpoint, as a running node said) whether it came
 --from copies what it takes: the newest state from before --from-index, else the oldest that the node has, and the log from
 there on. The node serves on. A copy holds payloads and documents.";
 
-/// An entry's index.
+/// Returns the parser for a log index.
 fn entry() -> clap::builder::RangedU64ValueParser {
     clap::value_parser!(u64).range(1..)
 }
 
-/// A table by its application's name and its own.
+/// A table, identified by its application's name and its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Table {
     application: String,
@@ -121,19 +122,19 @@ fn table(text: &str) -> Result<Table, String> {
     }
 }
 
-/// What a replay came to.
+/// The totals of a replay.
 #[derive(Default)]
 struct Tally {
     entries: u64,
     commands: u64,
     refused: u64,
     failed: u64,
-    /// The first that failed: a number alone leaves open whether production had it too.
+    /// The first failed command, so that the user can check whether it also failed in production.
     first_failed: Option<Failed>,
-    /// Sent again by a client, and answered as the first time.
+    /// The number of client retries that received their original reply.
     repeated: u64,
     equal: u64,
-    /// The first digest that was another one.
+    /// The first digest that differed.
     unequal: Option<Proof>,
     unequal_count: u64,
 }
@@ -141,7 +142,7 @@ struct Tally {
 /// A command that failed.
 struct Failed {
     index: Index,
-    /// Which of the entry's commands.
+    /// The command's position within the entry.
     place: usize,
     application: String,
     command: String,
@@ -150,7 +151,7 @@ struct Failed {
 
 impl Failed {
     fn of(step: &Step, place: usize, failure: &Failure) -> Failed {
-        // It was applied, so it can be read.
+        // The entry was applied, so it can be decoded.
         let requests = RequestView::all(&step.payload).ok().flatten().unwrap_or_default();
         let request = requests.get(place);
         Failed {
@@ -198,10 +199,10 @@ impl Tally {
 }
 
 impl Arguments {
-    /// Copies if need be, and replays.
+    /// Replays the log, after copying it if `--from` is given.
     ///
     /// # Errors
-    /// What is there cannot be copied or replayed, or replay came to something else than production.
+    /// Fails if the data cannot be copied or replayed, or if the result differs from production.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         self.check()?;
         match (&self.from, &self.data) {
@@ -214,7 +215,8 @@ impl Arguments {
         }
     }
 
-    /// Takes a copy and replays that, on a thread of its own: the copy is removed also where whoever waits is interrupted.
+    /// Copies a node's data and replays it on a separate thread, so that the copy is also removed if the command is
+    /// interrupted.
     async fn replay_copy(self, address: &str, environment: &Environment) -> anyhow::Result<()> {
         let last = self.at_index.or(self.to_index).map(Index);
         let wanted = (self.from_index.map(Index), last);
@@ -224,7 +226,7 @@ impl Arguments {
         let (done, replayed) = oneshot::channel();
         let its = environment.clone();
         environment.spawn_worker("replay", async move {
-            // Whoever waited may have been interrupted.
+            // The waiting task may have been interrupted.
             done.send(self.replay(&data, &its)).ok();
         });
         replayed
@@ -232,7 +234,7 @@ impl Arguments {
             .unwrap_or_else(|_| Err(Stopped::failed("the replay ended without a result", "").into()))
     }
 
-    /// Replays what lies in a directory. Blocks until that is done.
+    /// Replays the data in a directory. Blocks until the replay is complete.
     fn replay(&self, data: &Path, environment: &Environment) -> anyhow::Result<()> {
         let archive = self.open(data, environment)?;
         let show = Show { json: self.json };
@@ -249,7 +251,7 @@ impl Arguments {
         let mut tally = Tally::default();
         if replay.applied() > Index(0) {
             for proof in replay.proofs_here() {
-                // The snapshot that it begins with is what it begins with.
+                // The starting snapshot trivially matches its own digest, so it is not counted.
                 if proof.witness != Witness::Snapshot {
                     tally.prove(proof);
                 }
@@ -267,7 +269,7 @@ impl Arguments {
         let not_reached = archive.said_behind(replay.applied());
         show.end(&tally, &replay, not_reached, seconds(environment, begun))?;
         if let Some(package) = &self.package {
-            // Its end is compared with production's, too.
+            // The comparison also checks its final digests against production.
             let proofs = compare::run(self, package, replay, &archive, &show)?;
             tally.equal += proofs.equal;
             tally.unequal_count += proofs.unequal_count;
@@ -315,7 +317,7 @@ impl Arguments {
         Ok(Archive::open(environment, data, checkpoint).map_err(|error| explain(&error))?)
     }
 
-    /// The last events of the stream that is wanted.
+    /// Retains the last `--limit` events of the `--events` stream.
     fn keep_events(&self, step: Step, kept: &mut VecDeque<machine::Event>) {
         let Some(wanted) = &self.events else { return };
         for (_, event) in step.events.into_iter().filter(|(stream, _)| stream == wanted) {
@@ -405,12 +407,12 @@ impl Arguments {
     }
 }
 
-/// Whether a version of an application names the stream.
+/// Returns the seconds that have elapsed since the given time.
 fn seconds(environment: &Environment, begun: Moment) -> f64 {
     (environment.clock.now() - begun).as_secs_f64()
 }
 
-/// Whether all that production says of its digests was met.
+/// Returns an error if any digest differs from production.
 fn conclude(tally: &Tally) -> anyhow::Result<()> {
     let Some(first) = &tally.unequal else { return Ok(()) };
     let what = format!(
@@ -424,7 +426,7 @@ fn conclude(tally: &Tally) -> anyhow::Result<()> {
     Err(Stopped::failed(what, remedy).coded("replay_differs").into())
 }
 
-/// What to do about it, where that is not said already.
+/// Converts a replay error to a CLI error, and adds a remedy unless the message already contains one.
 pub fn explain(error: &Error) -> Stopped {
     let (code, remedy) = match error {
         Error::InUse(_) => ("data_in_use", ""),
@@ -451,7 +453,7 @@ pub fn explain(error: &Error) -> Stopped {
     Stopped::failed(error.to_string(), remedy).coded(code)
 }
 
-/// What to use in the place of something damaged.
+/// Returns the remedy for corrupt data from the given source.
 fn instead(source: Source) -> &'static str {
     match source {
         Source::Node => {

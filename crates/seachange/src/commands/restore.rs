@@ -1,4 +1,4 @@
-//! `seachange restore`: a new cluster from a backup, or from what a node holds that does not run.
+//! `seachange restore`: creates a new cluster from a backup or from a stopped node's data directory.
 
 mod security;
 mod staging;
@@ -30,13 +30,13 @@ It takes no tokens of the old one: seachange access begin makes an administrator
 The settings of seachange tls require, trust and distrust are restored, unless you pass --reset-tls.
 Security settings that would be dropped are listed first. On a terminal, you are asked to confirm.")]
 pub struct Arguments {
-    /// Directory of the backup, or of a node that does not run
+    /// Backup directory, or the data directory of a stopped node
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub from: PathBuf,
-    /// Directory for the first node of the new cluster, new or empty
+    /// Data directory for the first node of the new cluster; must be new or empty
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
-    /// Take the tokens of the old cluster in the new one too
+    /// Accept the old cluster's tokens in the new cluster
     #[arg(long)]
     pub keep_tokens: bool,
     /// Drop the settings of `tls require`, `tls trust` and `tls distrust`
@@ -51,7 +51,7 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Restores, checking every row and segment on the way.
+    /// Restores the cluster, verifying every row and segment.
     ///
     /// # Errors
     /// The backup is damaged, the directory is not empty, the user did not confirm, or the disk failed.

@@ -1,4 +1,4 @@
-//! `seachange role`: what each role lets its holders do, and who they are.
+//! `seachange role`: manages roles, their grants and their holders.
 
 use client::wire::{AccessCheck, AccessCheckParameters, RoleRecord};
 use environment::Environment;
@@ -10,22 +10,22 @@ use crate::output;
 /// Commands of `role`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the roles, what they grant, and to whom
+    /// List roles with their grants and holders
     #[command(after_help = "Example:\n  seachange role list")]
     List(ListArguments),
-    /// Make a role of your own, or change it
+    /// Create or update a custom role
     #[command(after_help = SET_HELP)]
     Set(SetArguments),
-    /// Remove a role: whoever has it loses what it grants
+    /// Remove a role; its holders lose its grants
     #[command(after_help = "Example:\n  seachange role remove clerk")]
     Remove(RemoveArguments),
-    /// Give a role to a principal or a group
+    /// Assign a role to a principal or a group
     #[command(after_help = "Examples:\n  seachange role give clerk ada\n  seachange role give reader group:audit")]
     Give(HolderArguments),
-    /// Take a role from a principal or a group
+    /// Revoke a role from a principal or a group
     #[command(after_help = "Example:\n  seachange role take clerk ada")]
     Take(HolderArguments),
-    /// Say whether somebody may do something, and why
+    /// Check whether a principal has a permission, and show which role grants it
     #[command(after_help = "Example:\n  seachange role check ada send ledger transfer")]
     Check(CheckArguments),
 }
@@ -52,7 +52,6 @@ A grant is a right and the names that it is for, with a star at the end for all 
 /// Flags of `role list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -60,12 +59,11 @@ pub struct ListArguments {
 /// Flags of `role set`.
 #[derive(Debug, clap::Args)]
 pub struct SetArguments {
-    /// Its name
+    /// Name of the role
     pub role: String,
-    /// What it is to grant; may be given several times
+    /// Permission to grant; may be repeated
     #[arg(long = "grant", value_name = "GRANT")]
     pub grants: Vec<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -73,9 +71,8 @@ pub struct SetArguments {
 /// Flags of `role remove`.
 #[derive(Debug, clap::Args)]
 pub struct RemoveArguments {
-    /// Its name
+    /// Name of the role
     pub role: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -83,11 +80,10 @@ pub struct RemoveArguments {
 /// Flags of `role give` and `role take`.
 #[derive(Debug, clap::Args)]
 pub struct HolderArguments {
-    /// The role
+    /// Name of the role
     pub role: String,
     /// A principal, or group:NAME
     pub holder: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -95,24 +91,23 @@ pub struct HolderArguments {
 /// Flags of `role check`.
 #[derive(Debug, clap::Args)]
 pub struct CheckArguments {
-    /// Who
+    /// Principal to check
     pub principal: String,
-    /// What, as a role grants it
+    /// Permission to check, written as a grant
     #[arg(required = true, num_args = 1..=3)]
     pub right: Vec<String>,
-    /// A group that the principal belongs to; may be given several times
+    /// Group that the principal belongs to; may be repeated
     #[arg(long = "group", value_name = "NAME")]
     pub groups: Vec<String>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the command.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer; `check`: whoever it is may not.
+    /// The cluster rejected the request or did not respond. `check` also fails if the principal lacks the permission.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let (cluster, changed, text) = match self {
             Command::List(ListArguments { cluster }) => {

@@ -1,4 +1,4 @@
-//! `seachange roll`: restarts a cluster node by node, on a new binary or with new settings, while it serves.
+//! `seachange roll`: restarts a running cluster one node at a time, for example to apply a new binary or new settings.
 
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
@@ -19,10 +19,11 @@ use crate::exit::Stopped;
 use crate::interrupt::unless_interrupted;
 use crate::{output, quantity};
 
-/// How often is looked whether a node is back.
+/// Poll interval while a node restarts.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// So often in a row all must be well: a node that has just started may find something wrong with its first entries.
+/// Number of consecutive health checks that must pass. A node that has just started may detect a problem only when it
+/// applies its first entries.
 const LOOKS: u32 = 4;
 
 /// Flags of `roll`.
@@ -35,31 +36,31 @@ Examples:
 Followers come first, the leader last. Before each restart all must be well (seachange status --check). It stops at the first trouble
 and says how to go on.")]
 pub struct Arguments {
-    /// What restarts a node, run by the shell; {host}, {name} and {http} stand for the node's. Left out: it waits until you did it
+    /// Shell command that restarts a node; {host}, {name} and {http} are replaced with the node's values. If omitted,
+    /// wait for you to restart each node
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub restart: Option<String>,
-    /// Only list the steps
+    /// List the steps without running them
     #[arg(long)]
     pub dry_run: bool,
-    /// Go on with what began then: nodes that have started since are done
+    /// Resume the rolling restart begun at TIME; nodes that have started since then are skipped
     #[arg(long, value_name = "TIME", value_parser = milliseconds_of)]
     pub since: Option<u64>,
-    /// How long a node may take until it serves again, and the cluster until all is well
+    /// Time limit for each node to start serving again, and for the cluster to become healthy
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = quantity::seconds)]
     pub wait: u64,
-    /// Also where too few voters are left while one restarts: the cluster stops meanwhile
+    /// Proceed even if the cluster loses its quorum, and is therefore unavailable, while a voter restarts
     #[arg(long)]
     pub allow_outage: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Arguments {
-    /// Restarts all nodes, or lists what it would do.
+    /// Restarts all nodes, or lists the steps for `--dry-run`.
     ///
     /// # Errors
-    /// Something is wrong with the cluster, or a node did not come back.
+    /// The cluster is unhealthy, or a node did not restart in time.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let status = admin.status().await.map_err(explain)?;
@@ -103,7 +104,7 @@ impl Roll {
         loop {
             let mut left = self.well().await?.members;
             left.retain(|member| pending.contains(&member.node));
-            // Whoever leads now: leadership moves away from a node that stops.
+            // The order is recomputed each time, because leadership moves away from a node that stops.
             left.sort_by_key(|member| (member.leader, member.node));
             let Some(member) = left.first() else {
                 self.show(None).await;
@@ -129,7 +130,8 @@ impl Roll {
         }
     }
 
-    /// Notes in the log since when the nodes are restarted, for `seachange status`. A cluster of level 1 has no place for that.
+    /// Records the start time of the rolling restart in the log, for `seachange status`. A cluster at level 1 does not
+    /// support this setting.
     async fn show(&self, since_ms: Option<u64>) {
         let name = Setting::RollingSince.name();
         if let Err(error) = self.admin.change_setting(name, since_ms).await {
@@ -168,7 +170,8 @@ impl Roll {
                     &format!("restarting {name} ({http_address}); {left} left"),
                     json!({"node": member.node, "name": name, "restarting": true}),
                 )?;
-                // Ctrl-C is for this program, which ends once the node is restarted.
+                // A separate process group keeps Ctrl-C from reaching the restart command. This program exits after the
+                // command finishes.
                 let status = Command::new("sh").args(["-c", &command]).process_group(0).status();
                 let status = status.context("there is no shell (sh)")?;
                 anyhow::ensure!(status.success(), "what restarts {name} failed ({status}): {command}");
@@ -190,7 +193,7 @@ impl Roll {
         Ok(())
     }
 
-    /// Waits until all is well.
+    /// Waits until the cluster is healthy, and returns its status.
     async fn well(&self) -> anyhow::Result<Status> {
         let deadline = self.deadline();
         let mut looks = 0;
@@ -218,12 +221,13 @@ impl Roll {
         self.environment.clock.now() + Duration::from_secs(self.asked.wait)
     }
 
-    /// By the node's own account of how long its process runs: clocks need not agree. None: it does not say.
+    /// Returns whether the member's process started at or after `since_ms`, or `None` if the member does not report its
+    /// uptime. Uses the uptime so that the clocks need not agree.
     async fn has_started_since(&self, member: &Member, since_ms: u64) -> Option<bool> {
         let status = connection::ask_status(&member.http_address, &self.environment).await;
         let runs_ms = match status.ok()?.process_ms {
             Some(runs_ms) => runs_ms,
-            // A node of the first release.
+            // Nodes of the first release report their uptime only as a metric.
             None => {
                 let page = connection::metrics_of(&member.http_address, &self.environment).await?;
                 let seconds = Scrape::read(&page).value("seachange_uptime_seconds", &[])?;
@@ -249,7 +253,7 @@ impl Roll {
         let used = values.into_iter().filter(|(place, _)| command.contains(place));
         let mut filled = command.clone();
         for (place, value) in used {
-            // It came over the network, and goes into a shell.
+            // The value came over the network and is passed to a shell, so only safe characters are allowed.
             let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._:-[]".contains(letter);
             anyhow::ensure!(
                 !value.starts_with('-') && value.chars().all(is_plain),
@@ -281,7 +285,7 @@ impl Roll {
     }
 }
 
-/// Milliseconds since the Unix epoch of a time as RFC 3339 writes it.
+/// Parses an RFC 3339 time into milliseconds since the Unix epoch.
 fn milliseconds_of(text: &str) -> Result<u64, String> {
     let unfit = || format!("{text:?} is no time: write it as 2026-12-23T13:00:00Z");
     let time = humantime::parse_rfc3339_weak(text).map_err(|_| unfit())?;

@@ -1,4 +1,4 @@
-//! `seachange scan`: documents in order of their keys.
+//! `seachange scan`: lists documents in key order.
 
 use client::Admin;
 use client::wire::{IndexRowsParameters, Row, Rows, RowsParameters};
@@ -9,7 +9,7 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::Stopped;
 use crate::output;
 
-/// Rows that are asked for at once; a node gives fewer when they are large.
+/// Number of rows requested per page. A node returns fewer if the rows are large.
 const PAGE_ROWS: usize = 1000;
 
 /// Flags of `scan`.
@@ -20,48 +20,48 @@ Example:
 
 A scan of many rows is made of pages, each as of an index of its own.")]
 pub struct Arguments {
-    /// The application
+    /// Application name
     pub app: String,
-    /// The table
+    /// Table name
     pub table: String,
-    /// In the order of this index: --prefix, --start and --end then go by the values of its first field, or of the one behind --equals.
-    /// Values are read as JSON, and anything else is taken as text: 12 is a number, and '"12"' a text
+    /// Scan in the order of this index. --prefix, --start and --end then apply to its first field, or to the first
+    /// field after those given with --equals. Values are parsed as JSON, or else treated as strings: 12 is a number,
+    /// and '"12"' is a string
     #[arg(long, value_name = "NAME")]
     pub index: Option<String>,
-    /// With --index: only rows with this value in the first field, or an array of those of the first fields, as '["Ada","Ulm"]'
+    /// With --index, return only rows whose first field has this value. To match several leading fields, pass an array
+    /// such as '["Ada","Ulm"]'
     #[arg(long, requires = "index", value_name = "VALUE", allow_negative_numbers = true)]
     pub equals: Option<String>,
-    /// Only keys that begin with this
+    /// Return only keys with this prefix
     #[arg(long, conflicts_with_all = ["start", "end"])]
     pub prefix: Option<String>,
-    /// First key, included
+    /// Start key (inclusive)
     #[arg(long, allow_negative_numbers = true)]
     pub start: Option<String>,
-    /// Last key, excluded
+    /// End key (exclusive)
     #[arg(long, allow_negative_numbers = true)]
     pub end: Option<String>,
-    /// At most so many rows
+    /// Maximum number of rows to return
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: u64,
-    /// All rows, however many there are
+    /// Return all rows, without a limit
     #[arg(long, conflicts_with = "limit")]
     pub all: bool,
-    /// From the end to the start
+    /// Scan in descending order
     #[arg(long)]
     pub reverse: bool,
-    /// How fresh the answer must be.
     #[command(flatten)]
     pub freshness: Freshness,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Arguments {
-    /// Prints key and document a line, or with `--json` one row a line.
+    /// Prints one row per line: its key and document, or a JSON object with `--json`.
     ///
     /// # Errors
-    /// No such table, or no answer.
+    /// The table does not exist, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         if let Some(index) = &self.index {
@@ -127,7 +127,8 @@ impl Arguments {
         Ok(rows.map_err(explain)?)
     }
 
-    /// Later pages are asked for by their first and last keys, not by the prefix: keys that are no text may lie between.
+    /// Returns whether the row matches `--prefix`. Later pages are requested by key range rather than by prefix, and
+    /// the range can include non-UTF-8 keys without the prefix.
     fn is_wanted(&self, row: &Row) -> bool {
         let prefix = self.prefix.as_deref().unwrap_or_default();
         row.key.starts_with(prefix.as_bytes())
@@ -144,7 +145,7 @@ impl Arguments {
             parameters.start = parameters.start.take().or(prefix);
             parameters.end = Some(key.to_owned());
         } else {
-            // No key lies between one and the same with a zero byte behind it.
+            // Appending a zero byte gives the key's immediate successor.
             parameters.start = Some(format!("{key}\0"));
             parameters.end = parameters.end.take().or(prefix.as_deref().and_then(behind));
         }
@@ -172,8 +173,8 @@ impl Arguments {
     }
 }
 
-/// The first text that lies behind all that begin with a prefix, if there is one: in UTF-8 texts are in the order of their
-/// characters.
+/// Returns the smallest string that is greater than every string with this prefix, if one exists. This relies on UTF-8
+/// byte order matching code point order.
 fn behind(prefix: &str) -> Option<String> {
     let mut text = prefix.to_owned();
     while let Some(last) = text.pop() {

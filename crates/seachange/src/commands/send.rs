@@ -1,4 +1,4 @@
-//! `seachange send`: one command, or those of a file.
+//! `seachange send`: sends one command, or a file of commands.
 
 mod blobs;
 mod dispatch;
@@ -35,56 +35,56 @@ A file is read as NDJSON, a JSON array, or CSV or TSV with a header, gzipped or 
 order. On Ctrl-C, or when no node answers, the flags are printed with which the same command goes on: no line is left out and none is
 applied twice.")]
 pub struct Arguments {
-    /// The application
+    /// Application name
     pub app: String,
-    /// The command
+    /// Command name
     pub command: String,
-    /// Its payload, as the application reads it
+    /// Command payload, in the format that the application expects
     #[arg(required_unless_present_any = ["file", "bytes", "blob"], conflicts_with_all = ["file", "bytes"])]
     pub payload: Option<String>,
-    /// File that is the payload, as it is; - reads standard input
+    /// Send the contents of this file, unmodified, as the payload; - reads standard input
     #[arg(long, value_name = "FILE", value_parser = home::path(), conflicts_with_all = ["file", "trace"])]
     pub bytes: Option<PathBuf>,
-    /// Send a file of up to 16 MiB before the command, and put a reference to it into this field of the payload; may be given again
+    /// Upload a file of up to 16 MiB before the command, and put a reference to it in this payload field; may be
+    /// repeated
     #[arg(long, value_name = "FIELD=FILE", conflicts_with_all = ["file", "bytes", "trace"])]
     pub blob: Vec<Attached>,
     /// File of payloads; - reads standard input
     #[arg(long, value_name = "FILE", value_parser = home::path())]
     pub file: Option<PathBuf>,
-    /// What the file is, if its content does not tell
+    /// Format of the file, if it cannot be detected from the content
     #[arg(long, requires = "file")]
     pub format: Option<Format>,
-    /// Columns of a table whose cells stay text, numbers too
+    /// CSV or TSV columns to keep as strings, even if they look like numbers
     #[arg(long, requires = "file", value_name = "COLUMN[,…]", value_delimiter = ',')]
     pub text: Vec<String>,
     /// Append each line that was not applied to this file, as JSON with the reason
     #[arg(long, requires = "file", value_name = "FILE.ndjson", value_parser = home::path())]
     pub rejects: Option<PathBuf>,
-    /// Begin at this line of the file, counted from 1 (of a JSON array: at this element)
+    /// Start at this line of the file, or this element of a JSON array, counting from 1
     #[arg(long, default_value_t = 1, requires = "file", value_name = "LINE")]
     pub from_line: u64,
-    /// Send these lines only, as in 3-5,7,9-
+    /// Send only these lines, for example 3-5,7,9-
     #[arg(long, requires = "file", conflicts_with = "from_line", value_name = "LINES")]
     pub lines: Option<Selection>,
-    /// The session of an earlier run that ended without all answers, as it printed it
+    /// Resume the session printed by an earlier run that ended before it received all replies
     #[arg(long, requires = "lines", value_name = "SESSION")]
     pub session: Option<u64>,
-    /// Commands of the file on their way at the same time
+    /// Maximum number of commands from the file in flight at once
     #[arg(long, default_value_t = 256, requires = "file", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub in_flight: u16,
-    /// Show the stages of the command's way, with the time that each took
+    /// Show the processing stages of the command and the duration of each
     #[arg(long, conflicts_with = "file")]
     pub trace: bool,
     /// Version of the payload
     #[arg(long, default_value_t = 1)]
     pub payload_version: u16,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Arguments {
-    /// Sends, and prints the reply or a summary.
+    /// Sends the commands, and prints the reply or a summary.
     ///
     /// # Errors
     /// A command was refused or failed, or an outcome is unknown.
@@ -123,7 +123,7 @@ impl Arguments {
     }
 }
 
-/// All of a file, which has no more than so many bytes.
+/// Reads a whole file, or standard input for `-`. Fails if it is larger than `bytes_max`.
 fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
     let cannot = |why: String| Stopped::failed(format!("cannot send {}: {why}; nothing was done", path.display()), "");
     let file: Box<dyn Read> = match path.as_os_str() == "-" {

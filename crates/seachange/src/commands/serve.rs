@@ -1,4 +1,4 @@
-//! `seachange serve`: one node, until it is told to stop or cannot go on.
+//! `seachange serve`: runs one node until it receives a stop signal or hits a fatal error.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::exit::Stopped;
 use crate::output;
 use crate::running::Running;
 
-/// Open files below which a node warns when it starts.
+/// The node logs a warning at startup if its open file limit is below this value.
 const FILES_WANTED_MIN: u64 = 4096;
 
 /// Flags of `serve`.
@@ -26,38 +26,37 @@ const FILES_WANTED_MIN: u64 = 4096;
 Example:
   seachange serve --data ./seachange-data")]
 pub struct Arguments {
-    /// The node's settings.
     #[command(flatten)]
     pub flags: Flags,
-    /// Say where it serves as one line of JSON
+    /// Print the listening addresses as one line of JSON
     #[arg(long)]
     pub json: bool,
-    /// Stop when standard input ends: a program that starts nodes takes them along when it ends, however it ends
+    /// Stop when standard input is closed, so that the node exits with its parent process
     #[arg(long, hide = true)]
     pub until_stdin_ends: bool,
 }
 
-/// The line that `serve --json` writes once it serves.
+/// The line that `serve --json` prints once the node is serving.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
     /// The node's name.
     pub name: String,
-    /// Where it serves HTTP and the client protocol.
+    /// Listening address for HTTP and the client protocol.
     pub http: String,
-    /// Where it serves its peers.
+    /// Listening address for the peer protocol.
     pub peer: String,
-    /// Where it serves Kafka's protocol, if it does.
+    /// Listening address for the Kafka protocol, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka: Option<String>,
-    /// The process.
+    /// The process id.
     pub pid: u32,
 }
 
 impl Arguments {
-    /// Serves.
+    /// Runs the node.
     ///
     /// # Errors
-    /// It could not start, or had to stop by itself.
+    /// The node could not start, or stopped because of a fatal error.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let config = Config::load(&self.flags).map_err(|error| Stopped::usage(error.to_string(), ""))?;
         start_log(&config, &environment)?;
@@ -65,7 +64,7 @@ impl Arguments {
         if let Found::Deleted = look(&config, &environment)? {
             return Ok(());
         }
-        // Before anything runs: a signal that comes early is a signal too.
+        // The handlers are installed before the node starts, so that an early signal is not missed.
         let stop = stop_signal(&environment, self.until_stdin_ends)?;
         let mut running = select_biased! {
             running = Running::start(config.clone(), environment.clone(), Vec::new()).fuse() => match running {
@@ -75,7 +74,7 @@ impl Arguments {
                 }
                 running => running?,
             },
-            // Nothing serves yet, so nothing is to be handed over.
+            // The node is not serving yet, so there is nothing to hand over.
             () = stop.notified().fuse() => return Ok(()),
         };
         self.say_ready(&config, &running, &environment);
@@ -89,7 +88,7 @@ impl Arguments {
                     seconds = config.leave.as_secs(),
                     "leaving: not ready any more, and serving on for a while"
                 );
-                // Whoever asks again does not want to wait.
+                // A second signal skips the delay.
                 select_biased! {
                     () = stop.notified().fuse() => {}
                     () = environment.sleep(config.leave).fuse() => {}
@@ -117,7 +116,8 @@ impl Arguments {
         Err(Stopped::failed(format!("node {:?} stopped by itself: {reason}", config.name), remedy).into())
     }
 
-    /// Says where it serves. That nobody takes the line does not stop the node.
+    /// Prints the listening addresses. The write runs on its own thread, so a blocked or closed standard output does
+    /// not stop the node.
     fn say_ready(&self, config: &Config, running: &Running, environment: &Environment) {
         let ready = Ready {
             name: config.name.clone(),
@@ -147,7 +147,8 @@ impl Arguments {
     }
 }
 
-/// Whether the data of a node that is no member any more is deleted: now, if its time is over.
+/// Checks whether the data directory belongs to a removed node, and deletes the data if its retention period has
+/// passed.
 fn look(config: &Config, environment: &Environment) -> anyhow::Result<Found> {
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
     let data = config.data.display();
@@ -161,7 +162,8 @@ fn look(config: &Config, environment: &Environment) -> anyhow::Result<Found> {
     Ok(found)
 }
 
-/// The cluster goes on without this node.
+/// Handles this node's permanent removal. If a retention period is configured, records the time of removal, and deletes
+/// the data at once if the period is zero.
 fn end_for_good(config: &Config, environment: &Environment, reason: &str) {
     tracing::info!(reason, "this node is no member any more: it ends");
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
@@ -177,7 +179,8 @@ fn end_for_good(config: &Config, environment: &Environment, reason: &str) {
     }
 }
 
-/// Connections, the log, the state and streams all need open files, and many systems begin with few.
+/// Raises the open file limit. Connections, the log, the state and streams all need file descriptors, and the default
+/// limit is low on many systems.
 fn raise_files_max() {
     match environment::real::raise_files_max() {
         Ok(files) if files < FILES_WANTED_MIN => tracing::warn!(
@@ -199,7 +202,7 @@ fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
     let log = crate::log::start(environment, config.log_json);
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        // These would go to standard error by themselves.
+        // The subscriber would write its internal errors directly to standard error.
         .log_internal_errors(false)
         .with_writer(move || log.clone());
     let started = if config.log_json {
@@ -214,7 +217,7 @@ fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Told each time that the process is asked to stop.
+/// Returns a `Notify` that is signalled each time the process is asked to stop.
 fn stop_signal(environment: &Environment, until_stdin_ends: bool) -> anyhow::Result<Arc<Notify>> {
     let stop = Arc::new(Notify::new());
     for kind in [SignalKind::terminate(), SignalKind::interrupt()] {

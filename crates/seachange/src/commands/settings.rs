@@ -1,4 +1,4 @@
-//! `seachange settings`: what is set for the cluster as a whole.
+//! `seachange settings`: manages cluster-wide settings.
 
 use client::wire::SettingRecord;
 use environment::Environment;
@@ -11,15 +11,15 @@ use crate::{output, quantity};
 /// Commands of `settings`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List what can be set, and what it is set to
+    /// List the cluster-wide settings and their values
     #[command(after_help = "Example:\n  seachange settings list")]
     List(ListArguments),
-    /// Set something on every node, whatever its flags say
+    /// Set a value for all nodes, overriding their flags
     #[command(
         after_help = "Examples:\n  seachange settings set stream-retain-hours 30d\n  seachange settings set snapshot-log-bytes 1GiB"
     )]
     Set(SetArguments),
-    /// Leave it to the flags of each node again
+    /// Clear a cluster-wide value, so that each node uses its own flag again
     #[command(after_help = "Example:\n  seachange settings unset stream-retain-hours")]
     Unset(UnsetArguments),
 }
@@ -27,7 +27,6 @@ pub enum Command {
 /// Flags of `settings list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -35,11 +34,10 @@ pub struct ListArguments {
 /// Flags of `settings set`.
 #[derive(Debug, clap::Args)]
 pub struct SetArguments {
-    /// Its name
+    /// Name of the setting
     pub name: String,
-    /// A number, or as a flag has it: 256MiB, 10m
+    /// A number, optionally with a unit as for the corresponding flag: 256MiB, 10m
     pub value: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -47,18 +45,17 @@ pub struct SetArguments {
 /// Flags of `settings unset`.
 #[derive(Debug, clap::Args)]
 pub struct UnsetArguments {
-    /// Its name
+    /// Name of the setting
     pub name: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the command.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
@@ -74,7 +71,7 @@ impl Command {
     }
 }
 
-/// Its name, also as the configuration file writes it.
+/// Returns the canonical name of a setting. Also accepts underscores, as in the configuration file.
 fn known(name: &str) -> Result<&'static str, Stopped> {
     let setting = Setting::named(&name.replace('_', "-"));
     setting.map(Setting::name).ok_or_else(|| {
@@ -86,7 +83,7 @@ fn known(name: &str) -> Result<&'static str, Stopped> {
     })
 }
 
-/// By the unit in the name, as the flag of that name is read.
+/// Parses a value in the unit that ends the setting's name, like the flag of the same name.
 fn read(name: &str, value: &str) -> Result<u64, String> {
     match name.rsplit('-').next() {
         Some("bytes") => quantity::bytes(value),

@@ -1,4 +1,4 @@
-//! `seachange status`: the whole cluster, each member asked at its own address.
+//! `seachange status`: shows the state of the cluster, querying each member directly.
 
 mod text;
 mod timers;
@@ -20,19 +20,18 @@ Example:
 
 The last line says whether all is well, or what is not.")]
 pub struct Arguments {
-    /// Exit with 1 unless all is well
+    /// Exit with status 1 if the cluster is unhealthy
     #[arg(long)]
     pub check: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Arguments {
-    /// Prints the cluster as its members tell it, or with `--json` the same as one object.
+    /// Prints the cluster's state as reported by its members, as text or as one JSON object.
     ///
     /// # Errors
-    /// No answer from any node, or with `--check`: not all is well.
+    /// No node responded, or `--check` was given and the cluster is unhealthy.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let view = View::gather(&admin, &environment).await?;
@@ -48,18 +47,18 @@ impl Arguments {
     }
 }
 
-/// Returns the problems that `status --check` finds, except those of timers.
+/// Returns the problems that `status --check` finds, except timer problems.
 ///
 /// # Errors
-/// No answer from any node.
+/// No node responded.
 pub async fn wrongs(admin: &Admin, environment: &Environment) -> anyhow::Result<Vec<String>> {
     Ok(View::gather(admin, environment).await?.obstacles())
 }
 
-/// A member that says it has applied an entry, or a voter that cannot be asked, if there is one.
+/// Returns a member that has applied `entry`, or an unreachable voter that may have, if there is one.
 ///
 /// # Errors
-/// No answer from any node.
+/// No node responded.
 pub(super) async fn member_past(
     admin: &Admin,
     environment: &Environment,

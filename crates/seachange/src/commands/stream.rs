@@ -1,4 +1,4 @@
-//! `seachange stream`: the streams, and letting go of their oldest events.
+//! `seachange stream`: lists streams and trims their oldest events.
 
 use client::wire::ConsumerRecord;
 use environment::Environment;
@@ -9,10 +9,10 @@ use crate::output;
 /// Commands of `stream`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the streams: where each begins and ends, and the room it takes on the node that answers
+    /// List streams with their start and end offsets, and their size on the responding node
     #[command(after_help = "Example:\n  seachange stream list --json")]
     List(ListArguments),
-    /// Let go of the events before an offset, for good
+    /// Permanently delete the events before an offset
     #[command(after_help = TRIM_HELP)]
     Trim(TrimArguments),
 }
@@ -28,7 +28,6 @@ To keep streams within limits at all times, start the nodes with --stream-retain
 /// Flags of `stream list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -36,21 +35,20 @@ pub struct ListArguments {
 /// Flags of `stream trim`.
 #[derive(Debug, clap::Args)]
 pub struct TrimArguments {
-    /// The stream, as in ledger.transfers
+    /// Stream name, such as ledger.transfers
     pub stream: String,
-    /// The first event that is kept
+    /// Offset of the first event to keep
     #[arg(long, value_name = "OFFSET")]
     pub before: u64,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the command.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::List(arguments) => list(arguments, environment).await,
@@ -99,7 +97,7 @@ async fn trim(arguments: TrimArguments, environment: Environment) -> anyhow::Res
         output::grouped(trimmed.before),
         trimmed.index
     ))?;
-    // It is trimmed already: that nobody says who was overtaken is no failure of it.
+    // The trim has already succeeded, so a failure to list the affected consumers is ignored.
     let consumers = admin.consumers().await.map(|list| list.consumers).unwrap_or_default();
     let overtaken = |consumer: &&ConsumerRecord| consumer.stream == trimmed.stream && consumer.missed > 0;
     for consumer in consumers.iter().filter(overtaken) {

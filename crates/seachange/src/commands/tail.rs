@@ -1,4 +1,4 @@
-//! `seachange tail`: the events of a stream.
+//! `seachange tail`: prints the events of a stream.
 
 use client::Events;
 use client::wire::EventRecord;
@@ -14,27 +14,26 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
-    /// The stream, as in ledger.transfers
+    /// Stream name, such as ledger.transfers
     pub stream: String,
-    /// First offset [default: where the consumer stands, else the first event that is there]
+    /// Offset to start at [default: the consumer's position, or else the oldest retained event]
     #[arg(long, value_name = "OFFSET", conflicts_with = "consumer")]
     pub from: Option<u64>,
-    /// At most so many events
+    /// Maximum number of events to print
     #[arg(long)]
     pub limit: Option<u64>,
-    /// Go on with new events as they come
+    /// Keep printing new events as they arrive
     #[arg(long)]
     pub follow: bool,
-    /// Go on where the consumer of this name stands; a new one begins with the first event that is there
+    /// Resume from this consumer's position; a new consumer starts at the oldest retained event
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
-    /// Events that were emitted in a later version come in this one [default: the one that the consumer is pinned to]
+    /// Downcast newer events to this version [default: the version that the consumer is pinned to]
     #[arg(long, value_name = "VERSION")]
     pub event_version: Option<u16>,
-    /// Whether the consumer is moved behind what was printed
+    /// Whether to commit the consumer's position after printing events
     #[arg(long, value_enum, default_value_t = Commit::Auto, requires = "consumer")]
     pub commit: Commit,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -49,20 +48,20 @@ With --consumer, each event is printed at least once: the place is committed aft
 when it goes on. One whose output is cut off, as by `head`, commits nothing more: use --limit instead. A program that
 must be done with an event before it counts reads with --commit none and says `seachange consumer commit` itself.";
 
-/// When a consumer is moved.
+/// When to commit a consumer's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Commit {
-    /// Behind what was printed, every 1,000 events or every second, at the end, and on ctrl-c
+    /// Commit printed events every 1,000 events or every second, at the end, and on Ctrl-C
     Auto,
-    /// Never: `seachange consumer commit` moves it
+    /// Never commit; use `seachange consumer commit` instead
     None,
 }
 
 impl Arguments {
-    /// Prints offset, key and value a line, or with `--json` one record a line.
+    /// Prints one event per line: its offset, key and value, or a JSON object with `--json`.
     ///
     /// # Errors
-    /// No such stream, or no answer; the consumer was moved by somebody else.
+    /// The stream does not exist, the cluster did not respond, or another client moved the consumer.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let bookmark = match &self.consumer {
@@ -105,11 +104,11 @@ impl Arguments {
             futures::pin_mut!(work, stop);
             select_biased! {
                 done = work => done,
-                // That is how one who follows stops.
+                // An interrupt is the normal way to end `--follow`.
                 stopped = stop => stopped,
             }
         };
-        // What went into a pipe that nobody reads any more counts as not seen.
+        // Events written to a closed pipe may not have been read, so they are not committed.
         if end.as_ref().is_err_and(|error| error.is::<std::io::Error>()) {
             return end;
         }
@@ -117,7 +116,7 @@ impl Arguments {
         end.and(committed)
     }
 
-    /// Prints, and commits whenever that is due.
+    /// Prints events, and commits the position whenever a commit is due.
     async fn print_with(
         &self,
         environment: &Environment,

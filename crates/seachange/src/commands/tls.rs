@@ -1,4 +1,4 @@
-//! `seachange tls`: how connections are secured, changed while the cluster serves.
+//! `seachange tls`: shows and changes the TLS settings of a running cluster.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,25 +15,25 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::{Exit, Stopped};
 use crate::output;
 
-/// How often a change is looked at that one waits for.
+/// Poll interval while waiting for a change.
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
 
 /// Commands of `tls`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show how connections are secured, and each member's certificate
+    /// Show the TLS settings and each member's certificate
     #[command(after_help = "Example:\n  seachange tls show")]
     Show(ShowArguments),
-    /// Take nothing but TLS, once every member and client could do with that
+    /// Require TLS once all members and clients use it
     #[command(after_help = REQUIRE_HELP)]
     Require(RequireArguments),
-    /// Take connections without TLS again
+    /// Accept plaintext connections again
     #[command(after_help = "Example:\n  seachange tls relax")]
     Relax(ChangeArguments),
-    /// Have every node trust one more authority
+    /// Trust an additional certificate authority on all nodes
     #[command(after_help = "Example:\n  seachange tls trust new-ca.crt --finalize")]
     Trust(AuthorityArguments),
-    /// Have no node trust an authority any more, once nobody needs it
+    /// Stop trusting a certificate authority once it is no longer in use
     #[command(after_help = "Example:\n  seachange tls distrust old-ca.crt")]
     Distrust(AuthorityArguments),
 }
@@ -49,7 +49,6 @@ finalize, with the id that is printed.";
 /// Flags of `tls show`.
 #[derive(Debug, clap::Args)]
 pub struct ShowArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -57,21 +56,19 @@ pub struct ShowArguments {
 /// Flags of `tls require`.
 #[derive(Debug, clap::Args)]
 pub struct RequireArguments {
-    /// Only say who could not do with it
+    /// List the members and clients that would be rejected, without changing anything
     #[arg(long)]
     pub dry_run: bool,
-    /// The rest.
     #[command(flatten)]
     pub change: ChangeArguments,
 }
 
-/// Flags of every change of it.
+/// Flags shared by all commands that change the TLS settings.
 #[derive(Debug, clap::Args)]
 pub struct ChangeArguments {
-    /// Give up the way back as soon as it is so
+    /// Finalize the change as soon as it takes effect, so that it cannot be reverted
     #[arg(long)]
     pub finalize: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -79,19 +76,19 @@ pub struct ChangeArguments {
 /// Flags of `tls trust` and `tls distrust`.
 #[derive(Debug, clap::Args)]
 pub struct AuthorityArguments {
-    /// File with the authority's certificate
+    /// File that contains the CA certificate
     #[arg(value_parser = home::path())]
     pub file: PathBuf,
-    /// The rest.
     #[command(flatten)]
     pub change: ChangeArguments,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the command.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer; `require --dry-run`: somebody could not do with it.
+    /// The cluster rejected the request or did not respond. `require --dry-run` also fails if a member or client would
+    /// be rejected.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Show(ShowArguments { cluster }) => show(&cluster, &environment).await,
@@ -129,7 +126,7 @@ fn only(only: bool) -> TlsRequest {
 }
 
 impl ChangeArguments {
-    /// Plans it, and waits until it is so.
+    /// Plans the change, and waits until it takes effect.
     async fn ask(self, environment: &Environment, asked: TlsRequest) -> anyhow::Result<()> {
         let ChangeArguments { finalize, cluster } = self;
         let admin = cluster.admin(environment)?;
@@ -161,7 +158,7 @@ impl ChangeArguments {
     }
 }
 
-/// Waits until a change counts or has ended, and says meanwhile what it waits for.
+/// Waits until a change takes effect or ends, and prints its blockers in the meantime.
 async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool) -> anyhow::Result<AnyChange> {
     let mut told = BTreeSet::new();
     loop {
@@ -173,7 +170,7 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
             return Ok(change);
         }
         for blocker in &change.blockers {
-            // Who has only not answered yet is no news.
+            // A blocker without a detail only means that a member has not responded yet, which is not worth printing.
             if !is_quiet && blocker.what.contains(':') && told.insert(blocker.what.clone()) {
                 output::progress(format!("change {id} waits: {}", blocker.what));
             }
@@ -182,7 +179,7 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
     }
 }
 
-/// What each member says of itself; none where it does not answer.
+/// Returns each member's name and TLS status. The status is `None` if the member does not respond.
 async fn ask_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsInfo>)>> {
     let members = admin.members().await.map_err(explain)?.members;
     let mut all = Vec::new();

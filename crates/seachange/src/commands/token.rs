@@ -1,4 +1,4 @@
-//! `seachange token`: by which programs say who they are.
+//! `seachange token`: manages the tokens that clients authenticate with.
 
 use std::path::PathBuf;
 
@@ -13,13 +13,13 @@ use crate::{output, quantity, secret_file};
 /// Commands of `token`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Make a token and print it: it is shown this once
+    /// Create a token and print it; it cannot be shown again
     #[command(after_help = CREATE_HELP)]
     Create(CreateArguments),
-    /// List the tokens that the cluster takes
+    /// List the tokens that the cluster accepts
     #[command(after_help = "Example:\n  seachange token list")]
     List(ListArguments),
-    /// Take a token no longer, on any node
+    /// Revoke a token on all nodes
     #[command(after_help = "Example:\n  seachange token revoke 0123456789abcdef")]
     Revoke(RevokeArguments),
 }
@@ -32,19 +32,18 @@ Examples:
 /// Flags of `token create`.
 #[derive(Debug, clap::Args)]
 pub struct CreateArguments {
-    /// The principal whose it is: a program or a person [default: the name of the role]
+    /// Principal (a program or a person) that the token authenticates [default: the name of the role]
     #[arg(required_unless_present = "roles")]
     pub principal: Option<String>,
-    /// A role that the principal gets; may be given several times
+    /// Role to assign to the principal; may be repeated
     #[arg(long = "role", value_name = "ROLE")]
     pub roles: Vec<String>,
-    /// How long it is taken [default: until it is revoked]
+    /// Lifetime of the token [default: until it is revoked]
     #[arg(long, value_parser = quantity::seconds, value_name = "TIME")]
     pub expires: Option<u64>,
-    /// A new file for the token, which you alone can read [default: standard output]
+    /// Write the token to this new file, readable only by you [default: standard output]
     #[arg(long, value_name = "FILE", value_parser = home::path(), conflicts_with = "json")]
     pub write: Option<PathBuf>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -52,7 +51,6 @@ pub struct CreateArguments {
 /// Flags of `token list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -60,18 +58,17 @@ pub struct ListArguments {
 /// Flags of `token revoke`.
 #[derive(Debug, clap::Args)]
 pub struct RevokeArguments {
-    /// Its id, as in the list
+    /// Token id, as shown by `token list`
     pub id: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the command.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Create(arguments) => create(arguments, &environment).await,

@@ -1,4 +1,4 @@
-//! `seachange topic`: plain topics of Kafka's clients.
+//! `seachange topic`: manages plain Kafka topics.
 
 use client::wire::{TopicChanged, TopicRequest};
 use environment::Environment;
@@ -9,26 +9,25 @@ use crate::output;
 /// Commands of `topic`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the plain topics; the streams of applications are topics too, and stream list shows those
+    /// List plain topics; application streams are also topics, and are shown by `stream list`
     #[command(after_help = "Example:\n  seachange topic list")]
     List(ClusterFlags),
-    /// Create a topic; it keeps records for seven days unless retention.ms says otherwise
+    /// Create a topic; records are retained for seven days unless retention.ms is set
     #[command(after_help = "Example:\n  seachange topic create orders --partitions 6 --config cleanup.policy=compact")]
     Create(Shape),
-    /// Give a topic more partitions, or other configs
+    /// Add partitions to a topic, or change its configuration
     #[command(after_help = "Example:\n  seachange topic alter orders --config retention.ms=-1")]
     Alter(Shape),
-    /// Delete a topic for good, with its records and the offsets in it
+    /// Permanently delete a topic with its records and committed offsets
     #[command(after_help = "Example:\n  seachange topic delete orders")]
     Delete(Named),
 }
 
-/// Which topic.
+/// Arguments that identify a topic.
 #[derive(Debug, clap::Args)]
 pub struct Named {
-    /// The topic's name
+    /// Topic name
     pub topic: String,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -36,13 +35,12 @@ pub struct Named {
 /// Flags of `topic create` and `topic alter`.
 #[derive(Debug, clap::Args)]
 pub struct Shape {
-    /// How many partitions it is to have [default: one, or as many as it has]
+    /// Number of partitions [default: 1 for a new topic, otherwise unchanged]
     #[arg(long, value_name = "COUNT")]
     pub partitions: Option<u32>,
-    /// A config by Kafka's name; without a value, its default
+    /// Set a Kafka topic config; an empty value restores the default
     #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
     pub config: Vec<(String, String)>,
-    /// Which topic.
     #[command(flatten)]
     pub named: Named,
 }
@@ -72,10 +70,10 @@ impl Named {
 }
 
 impl Command {
-    /// Runs it.
+    /// Runs the command.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = |named: &Named| named.cluster.admin(&environment);
         match &self {

@@ -1,4 +1,4 @@
-//! `seachange verify`: a node reads everything on its disk again and checks it, and the members compare what they hold.
+//! `seachange verify`: checks all data on a node's disk, and compares the members' digests.
 
 use std::time::Duration;
 
@@ -18,19 +18,18 @@ Example:
 A node does so by itself from time to time (serve --scan-seconds). One that finds damage stops serving and is rebuilt.
 Then all members say what they hold: the exit code is 1 where one of them differs.")]
 pub struct Arguments {
-    /// Where the node is: the first address is asked
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Reading everything may take this long.
+/// Timeout for the check, which reads all of the node's data.
 const VERIFY_TIME_MAX: Duration = Duration::from_secs(3600);
 
 impl Arguments {
-    /// Verifies and says what was found in order.
+    /// Runs the check and prints the result.
     ///
     /// # Errors
-    /// What is wrong, or no answer.
+    /// The check found a problem, or the node did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.patient_admin(&environment, VERIFY_TIME_MAX)?;
         let at = self.cluster.at.first().map_or("", String::as_str);

@@ -1,4 +1,4 @@
-//! `seachange watch`: the rows of a table, and each change of them.
+//! `seachange watch`: prints the rows of a table, followed by every change to them.
 
 use client::Admin;
 use client::RowChanges;
@@ -12,26 +12,25 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
-    /// The application
+    /// Application name
     pub app: String,
-    /// The table
+    /// Table name
     pub table: String,
-    /// Only rows whose keys begin with this
+    /// Watch only keys with this prefix
     #[arg(long)]
     pub prefix: Option<String>,
-    /// Changes from this entry on, without the rows as they were before
+    /// Print changes from this log index onwards, without the initial rows
     #[arg(long, value_name = "INDEX", conflicts_with = "cursor")]
     pub from: Option<u64>,
-    /// Go on behind the record that had this cursor (--json shows it)
+    /// Resume after the record with this cursor (shown by --json)
     #[arg(long)]
     pub cursor: Option<String>,
-    /// End with the last change that there is
+    /// Exit after the latest change instead of waiting for more
     #[arg(long)]
     pub once: bool,
-    /// Switch the table's feed off: its changes are kept no longer
+    /// Disable the table's feed, so that its changes are no longer retained
     #[arg(long, conflicts_with_all = ["prefix", "from", "cursor", "once"])]
     pub off: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -46,10 +45,10 @@ document. The first who watches a table switches its feed on: from then on its c
 write of a row costs a little more. --off ends that.";
 
 impl Arguments {
-    /// Prints rows and changes until it is stopped.
+    /// Prints rows and changes until interrupted.
     ///
     /// # Errors
-    /// No such table, changes that are gone, or no answer.
+    /// The table does not exist, the requested changes are no longer retained, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         if self.off {
@@ -64,7 +63,7 @@ impl Arguments {
         }
         let mut changes = self.changes(&admin);
         let mut next = changes.next().await;
-        // Whoever goes on from somewhere is told that changes are missing since.
+        // The feed is not enabled automatically when resuming, because the user must learn that changes are missing.
         let begins = self.from.is_none() && self.cursor.is_none();
         if begins && next.as_ref().is_err_and(|error| error.code() == Code::FeedOff) {
             admin.switch_feed(&self.app, &self.table, true).await.map_err(explain)?;

@@ -2,7 +2,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
-/// `HOST:PORT`, where the host is an IP address (version 6 in brackets) or a name.
+/// A `HOST:PORT` address. The host is an IPv4 address, an IPv6 address in brackets, or a host name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     host: Host,
@@ -15,13 +15,13 @@ enum Host {
     Name(String),
 }
 
-/// The text is no address.
+/// The error returned when a string is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no address: write HOST:PORT, as in 127.0.0.1:7070 or [::1]:7070")]
 pub struct InvalidAddress(pub String);
 
 impl Address {
-    /// A port of this machine that only this machine reaches.
+    /// Returns the IPv4 loopback address with the given port.
     #[must_use]
     pub fn loopback(port: u16) -> Address {
         Address {
@@ -30,20 +30,20 @@ impl Address {
         }
     }
 
-    /// The port; 0 stands for any that is free.
+    /// Returns the port. Port 0 means any free port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The same host at another port.
+    /// Returns the same host with a different port.
     #[must_use]
     pub fn with_port(self, port: u16) -> Address {
         Address { port, ..self }
     }
 
-    /// Whether only this machine reaches it. A name other than `localhost` counts as reachable: what it resolves to
-    /// can change.
+    /// Returns whether this is a loopback address. Host names other than `localhost` are not, because what they resolve
+    /// to can change.
     #[must_use]
     pub fn is_loopback(&self) -> bool {
         match &self.host {
@@ -52,7 +52,7 @@ impl Address {
         }
     }
 
-    /// Whether it stands for every address of the machine.
+    /// Returns whether this is a wildcard address, such as `0.0.0.0`.
     #[must_use]
     pub fn is_unspecified(&self) -> bool {
         match &self.host {
@@ -83,7 +83,7 @@ impl FromStr for Address {
 
 pub(super) fn is_host_name(text: &str) -> bool {
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    // All digits would be an address of version 4 written wrongly.
+    // A name must contain a letter. Otherwise, a malformed IPv4 address would be accepted as a name.
     text.len() <= 253 && text.split('.').all(is_label) && text.bytes().any(|b| b.is_ascii_alphabetic())
 }
 

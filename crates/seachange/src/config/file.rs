@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use crate::quantity::{file_bytes, file_hours, file_milliseconds, file_seconds};
 
-/// The configuration file as it is written; [`super::Config`] is what it means.
+/// The raw contents of the configuration file. [`super::Config`] is the merged and validated form.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ConfigFile {
@@ -61,7 +61,7 @@ pub struct ConfigFile {
     pub stream_retain_hours: Option<u64>,
 }
 
-/// The part `[limits]`; its settings may as well stand with the others.
+/// The `[limits]` section. Its settings are also accepted at the top level of the file.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsFile {
@@ -85,7 +85,7 @@ pub struct LimitsFile {
 }
 
 impl ConfigFile {
-    /// The limits, wherever they stand. Those of the part go first.
+    /// Merges the limits from the `[limits]` section and the top level. The section takes precedence.
     pub fn all_limits(&self) -> LimitsFile {
         let part = &self.limits;
         LimitsFile {

@@ -1,4 +1,4 @@
-//! The guide's table of settings is that of the flags.
+//! Checks that the settings reference lists exactly the flags of `serve`.
 
 use std::collections::BTreeSet;
 

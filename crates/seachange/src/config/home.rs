@@ -2,14 +2,16 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 
-/// A path whose leading `~/` the shell has left alone, as it does in `--data=~/x`, in a variable and in a file: it means the home
-/// directory, unless a directory named `~` holds that path, where an earlier release has put it.
+/// Expands a leading `~/` to the home directory.
+///
+/// The shell does not expand it in `--data=~/x`, in environment variables or in files. The path is left unchanged if it
+/// exists under a directory literally named `~`, where an earlier release may have created it.
 #[must_use]
 pub fn expanded(path: PathBuf) -> PathBuf {
     expanded_in(path, std::env::var_os("HOME").map(PathBuf::from).as_deref())
 }
 
-/// As the parser of a flag.
+/// Returns a clap value parser for paths that applies [`expanded`].
 #[must_use]
 pub fn path() -> ValueParser {
     PathBufValueParser::new().map(expanded).into()

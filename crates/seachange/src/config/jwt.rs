@@ -1,4 +1,4 @@
-//! Which tokens of an identity provider a node takes.
+//! Settings for accepting JWTs from an identity provider.
 
 use std::path::PathBuf;
 
@@ -7,22 +7,22 @@ use credentials::JwtRules;
 use super::file::ConfigFile;
 use super::{Error, home, said};
 
-/// Its settings as flags.
+/// The JWT settings as command-line flags.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct JwtFlags {
-    /// File with the public keys of your identity provider, whose tokens (JWT) then say who asks: a JWK set, or PEM
+    /// Public keys of the identity provider, as a JWK set or PEM file; enables authentication with JWTs
     #[arg(long, env = "SEACHANGE_JWT_KEYS", value_name = "FILE", value_parser = home::path())]
     pub jwt_keys: Option<PathBuf>,
-    /// Who must have issued them (iss)
+    /// Required issuer of JWTs (iss)
     #[arg(long, env = "SEACHANGE_JWT_ISSUER", value_name = "URL")]
     pub jwt_issuer: Option<String>,
-    /// For whom they must be (aud)
+    /// Required audience of JWTs (aud)
     #[arg(long, env = "SEACHANGE_JWT_AUDIENCE", value_name = "NAME")]
     pub jwt_audience: Option<String>,
-    /// The claim that names the principal [default: sub]
+    /// JWT claim that contains the principal [default: sub]
     #[arg(long, env = "SEACHANGE_JWT_PRINCIPAL", value_name = "CLAIM")]
     pub jwt_principal: Option<String>,
-    /// The claim that lists its groups, with dots where it lies within another [default: groups]
+    /// JWT claim that lists the principal's groups; use dots for a nested claim [default: groups]
     #[arg(long, env = "SEACHANGE_JWT_GROUPS", value_name = "CLAIM")]
     pub jwt_groups: Option<String>,
 }

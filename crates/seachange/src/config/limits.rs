@@ -7,59 +7,60 @@ use super::Error;
 use super::file::LimitsFile;
 use crate::quantity;
 
-/// Sizes that the operator may set; all else is fixed in each crate's `limits.rs`.
+/// The limits that an operator can configure. All other limits are constants in each crate's `limits.rs`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of one segment of the log, which is laid out on disk as a whole.
+    /// Size of one log segment, which is preallocated on disk.
     pub log_segment_bytes: u64,
-    /// Bytes of rows and entries that are kept in memory.
+    /// Size of the in-memory cache of rows and entries.
     pub cache_bytes: u64,
-    /// Bytes of entries applied after which the next snapshot is made.
+    /// Bytes of applied entries that trigger the next snapshot.
     pub snapshot_log_bytes: u64,
-    /// Entries kept in the log behind the newest snapshot.
+    /// Number of log entries retained before the newest snapshot.
     pub log_keep_entries: u64,
-    /// Bytes of snapshot and log that are kept so that replay can cross a change, at most.
+    /// Maximum bytes of snapshot and log that are retained so that a replay can start before a change.
     pub replay_keep_bytes: u64,
-    /// Seconds between two scans of everything on disk.
+    /// Interval between integrity checks of all data on disk.
     pub scan_seconds: u64,
-    /// Bytes that must be free on the disk: below it the node takes no writes.
+    /// Minimum free disk space. Below it, the node rejects writes.
     pub disk_reserve_bytes: u64,
-    /// Bytes of each stream that are kept at least, while older events go; none: all.
+    /// Minimum bytes retained per stream when older events are trimmed, or `None` for no size limit.
     pub stream_retain_bytes: Option<u64>,
-    /// How long events are kept; none: for ever.
+    /// Retention period for events, or `None` to retain them indefinitely.
     pub stream_retain: Option<Duration>,
 }
 
 /// The settings of [`Limits`] as flags.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct LimitsFlags {
-    /// Bytes of one segment of the log [default: 64MiB]
+    /// Size of one log segment [default: 64MiB]
     #[arg(long, env = "SEACHANGE_LOG_SEGMENT_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub log_segment_bytes: Option<u64>,
-    /// Bytes of rows kept in memory [default: 256MiB]
+    /// Size of the in-memory row cache [default: 256MiB]
     #[arg(long, env = "SEACHANGE_CACHE_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub cache_bytes: Option<u64>,
-    /// Bytes of entries after which the next snapshot is made, and the log before it let go [default: 256MiB]
+    /// Take a snapshot and purge the older log after this many bytes of entries [default: 256MiB]
     #[arg(long, env = "SEACHANGE_SNAPSHOT_LOG_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub snapshot_log_bytes: Option<u64>,
     /// Maximum number of log entries retained before the newest snapshot; --snapshot-log-bytes also limits their size
     /// [default: 10000]
     #[arg(long, env = "SEACHANGE_LOG_KEEP_ENTRIES", value_name = "ENTRIES")]
     pub log_keep_entries: Option<u64>,
-    /// Bytes of the snapshot from before a change, and of the log behind it, that are kept for replay; 0 keeps none for that
+    /// Maximum size of the snapshot before a change, plus the log after it, to retain for replay; 0 disables this
     /// [default: 1GiB]
     #[arg(long, env = "SEACHANGE_REPLAY_KEEP_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub replay_keep_bytes: Option<u64>,
-    /// Seconds between two scans of everything on disk [default: 1h]
+    /// Interval between integrity checks of all data on disk [default: 1h]
     #[arg(long, env = "SEACHANGE_SCAN_SECONDS", value_name = "SECONDS", value_parser = quantity::seconds)]
     pub scan_seconds: Option<u64>,
-    /// Bytes that must be free on the disk: below it the node takes no writes [default: 256MiB]
+    /// Minimum free disk space; below it, the node rejects writes [default: 256MiB]
     #[arg(long, env = "SEACHANGE_DISK_RESERVE_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub disk_reserve_bytes: Option<u64>,
-    /// Bytes of each stream to keep: its oldest files of 64 MiB go as long as so many are left; 0 keeps all [default: 0]
+    /// Bytes to retain per stream; the oldest 64 MiB files are deleted as long as this much remains; 0 means unlimited
+    /// [default: 0]
     #[arg(long, env = "SEACHANGE_STREAM_RETAIN_BYTES", value_name = "SIZE", value_parser = quantity::bytes)]
     pub stream_retain_bytes: Option<u64>,
-    /// Hours to keep events: files of a stream whose last event is older go; 0 keeps all [default: 0]
+    /// Hours to retain events; a stream file is deleted once its last event is older; 0 means unlimited [default: 0]
     #[arg(long, env = "SEACHANGE_STREAM_RETAIN_HOURS", value_name = "HOURS", value_parser = quantity::hours)]
     pub stream_retain_hours: Option<u64>,
 }
@@ -68,7 +69,7 @@ const MIB: u64 = 1 << 20;
 
 impl Limits {
     pub(super) fn merge(flags: &LimitsFlags, file: &LimitsFile) -> Result<Limits, Error> {
-        // 0 says "no limit", so that a flag can take back what the file says.
+        // 0 means unlimited, so that a flag can override a limit in the file.
         let limit = |flag: Option<u64>, file: Option<u64>| flag.or(file).filter(|limit| *limit > 0);
         let hours = limit(flags.stream_retain_hours, file.stream_retain_hours);
         let limits = Limits {
@@ -88,20 +89,20 @@ impl Limits {
             stream_retain_bytes: limit(flags.stream_retain_bytes, file.stream_retain_bytes),
             stream_retain: hours.map(|hours| Duration::from_secs(hours.saturating_mul(3600))),
         };
-        // A segment holds at least one entry of the largest size.
+        // A segment must be able to hold one entry of the maximum size.
         in_range("log-segment-bytes", limits.log_segment_bytes, 8 * MIB, 1024 * MIB)?;
         in_range("cache-bytes", limits.cache_bytes, 8 * MIB, 1 << 40)?;
         as_for_the_cluster(Setting::SnapshotLogBytes, limits.snapshot_log_bytes)?;
         in_range("log-keep-entries", limits.log_keep_entries, 0, 1 << 40)?;
         in_range("replay-keep-bytes", limits.replay_keep_bytes, 0, 1 << 40)?;
         as_for_the_cluster(Setting::ScanSeconds, limits.scan_seconds)?;
-        // Less would not hold the next segments of the log and the next checkpoint.
+        // The reserve must cover the next log segments and the next checkpoint.
         in_range("disk-reserve-bytes", limits.disk_reserve_bytes, 16 * MIB, 1 << 40)?;
         as_for_the_cluster(Setting::StreamRetainHours, hours.unwrap_or(0))?;
         Ok(limits)
     }
 
-    /// What a node keeps itself sound with.
+    /// Returns the options for the node's background maintenance.
     #[must_use]
     pub fn upkeep(&self) -> UpkeepOptions {
         UpkeepOptions {
@@ -114,7 +115,7 @@ impl Limits {
     }
 }
 
-/// What may be set for the cluster may be said as a flag.
+/// Validates a flag against the range of the cluster-wide setting of the same name.
 fn as_for_the_cluster(setting: Setting, value: u64) -> Result<(), Error> {
     in_range(setting.name(), value, *setting.range().start(), *setting.range().end())
 }

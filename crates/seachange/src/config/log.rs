@@ -1,4 +1,4 @@
-/// Parts of Seachange, by the names of their crates.
+/// Crate names of Seachange's components, which are the log targets.
 const PARTS: [&str; 8] = [
     "seachange",
     "node",
@@ -10,23 +10,25 @@ const PARTS: [&str; 8] = [
     "environment",
 ];
 
-/// What an operator must know of the libraries. A lost peer is told of once by us, where the Raft library would tell of each
-/// heartbeat, and twice of each attempt to send it entries.
+/// Filter directives for third-party libraries. Seachange logs a lost peer once, whereas the Raft library would log
+/// every failed heartbeat, and every failed replication attempt twice.
 const LIBRARIES: &str = "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error,\
                          openraft::engine::handler::replication_handler=error,fjall=warn,lsm_tree=warn";
 
-/// Which log lines are written.
+/// A parsed log filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLevels {
-    /// As `tracing_subscriber::EnvFilter` reads them.
+    /// Directives in the syntax of `tracing_subscriber::EnvFilter`.
     pub directives: String,
-    /// Words that are no level: `info` holds in their place.
+    /// Unrecognized level names, for which `info` is used instead.
     pub unknown: Vec<String>,
 }
 
 impl LogLevels {
-    /// Reads a level, or levels by part as in `info,node=debug`. A level for all is about Seachange: of the libraries only what matters
-    /// is written, unless they are named.
+    /// Parses a level, or levels per component such as `info,node=debug`.
+    ///
+    /// A global level applies to Seachange's own components. Libraries log only important messages unless they are
+    /// named explicitly.
     #[must_use]
     pub fn read(text: &str) -> LogLevels {
         let mut unknown = Vec::new();
@@ -34,7 +36,7 @@ impl LogLevels {
         let mut all = None;
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             match part.rsplit_once('=') {
-                // A filter by fields, in the library's own form.
+                // A span or field filter is passed through in `EnvFilter` syntax.
                 _ if part.contains(['[', '{']) => directives.push(part.to_owned()),
                 Some((target, name)) => {
                     let level = level(name).unwrap_or_else(|| {
@@ -58,7 +60,7 @@ impl LogLevels {
                 vec!["info".to_owned(), LIBRARIES.to_owned(), parts.join(",")]
             }
             Some(_) => vec!["info".to_owned(), LIBRARIES.to_owned()],
-            // Parts alone: nothing else is asked for.
+            // Only components were named, so all other targets stay silent.
             None if !directives.is_empty() && unknown.is_empty() => Vec::new(),
             None => vec!["info".to_owned(), LIBRARIES.to_owned()],
         };
@@ -70,7 +72,7 @@ impl LogLevels {
     }
 }
 
-/// The level that a common name of it means.
+/// Maps a level name or a common alias to the canonical level.
 fn level(name: &str) -> Option<&'static str> {
     Some(match name.trim().to_ascii_lowercase().as_str() {
         "off" | "none" | "quiet" | "silent" | "0" => "off",

@@ -5,27 +5,27 @@ use super::file::ConfigFile;
 use super::said;
 use crate::quantity;
 
-/// What a node shows of the ways of commands.
+/// Settings for tracing and slow-command logging.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observe {
-    /// Milliseconds after which a command is logged with its stages.
+    /// Threshold, in milliseconds, above which a command is logged with its stage timings.
     pub slow_command_ms: u64,
-    /// One command in so many has its stages kept; 0: none is picked by chance.
+    /// Trace sampling rate: one in this many commands is traced. 0 disables sampling.
     pub trace_one_in: u64,
-    /// Where an OpenTelemetry collector takes OTLP over HTTP; none: traces are not exported.
+    /// OTLP/HTTP endpoint of an OpenTelemetry collector, or `None` to disable exporting.
     pub otlp_endpoint: Option<Endpoint>,
 }
 
 /// The settings of [`Observe`] as flags.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ObserveFlags {
-    /// Milliseconds after which a command is logged with the stages of its way [default: 1000]
+    /// Log commands that take longer than this many milliseconds, with their stage timings [default: 1000]
     #[arg(long, env = "SEACHANGE_SLOW_COMMAND_MS", value_name = "MS", value_parser = quantity::milliseconds)]
     pub slow_command_ms: Option<u64>,
-    /// Keep, and export, the stages of one command in so many; 0 picks none [default: 1000]
+    /// Record and export a trace for one in N commands; 0 disables sampling [default: 1000]
     #[arg(long, env = "SEACHANGE_TRACE_ONE_IN", value_name = "N")]
     pub trace_one_in: Option<u64>,
-    /// Export traces to an OpenTelemetry collector (OTLP over HTTP), as in http://127.0.0.1:4318
+    /// Export traces to an OpenTelemetry collector (OTLP over HTTP), such as http://127.0.0.1:4318
     #[arg(long, env = "SEACHANGE_OTLP_ENDPOINT", value_name = "URL")]
     pub otlp_endpoint: Option<String>,
 }

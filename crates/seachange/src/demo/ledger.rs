@@ -1,16 +1,17 @@
-//! The example application `ledger` as the demo meets it: its modules, and its commands, events and accounts as JSON.
+//! The example application `ledger` as used by the demo: its modules, and the JSON types of its commands, events and
+//! accounts.
 
 use serde::{Deserialize, Serialize};
 
 use crate::package::Package;
 
-/// The account that fees go to, as ledger 2 names it.
+/// The account into which ledger 2 pays fees.
 pub const FEES: &str = "fees";
 
-/// Ledger 1, as kept in the repository.
+/// Returns the embedded package of ledger 1.
 ///
 /// # Errors
-/// What is embedded is damaged.
+/// The embedded package is invalid.
 pub fn ledger_1() -> anyhow::Result<Package> {
     Package::embedded(
         include_str!("../../../../apps/ledger-1/manifest.toml"),
@@ -18,10 +19,10 @@ pub fn ledger_1() -> anyhow::Result<Package> {
     )
 }
 
-/// Ledger 2, as kept in the repository.
+/// Returns the embedded package of ledger 2.
 ///
 /// # Errors
-/// What is embedded is damaged.
+/// The embedded package is invalid.
 pub fn ledger_2() -> anyhow::Result<Package> {
     Package::embedded(
         include_str!("../../../../apps/ledger-2/manifest.toml"),
@@ -29,10 +30,10 @@ pub fn ledger_2() -> anyhow::Result<Package> {
     )
 }
 
-/// Ledger 3, as kept in the repository: broken on purpose, it traps on amounts that are a multiple of 13.
+/// Returns the embedded package of ledger 3, which deliberately traps on amounts that are a multiple of 13.
 ///
 /// # Errors
-/// What is embedded is damaged.
+/// The embedded package is invalid.
 pub fn ledger_3() -> anyhow::Result<Package> {
     Package::embedded(
         include_str!("../../../../apps/ledger-3/manifest.toml"),
@@ -45,46 +46,46 @@ pub fn ledger_3() -> anyhow::Result<Package> {
 pub struct Open {
     /// The account's id.
     pub id: String,
-    /// Whose it is.
+    /// The account's owner.
     pub owner: String,
-    /// In cents.
+    /// Opening balance, in cents.
     pub balance: i64,
 }
 
 /// Payload of `transfer`.
 #[derive(Debug, Serialize)]
 pub struct TransferCommand {
-    /// The transfer's own id, which its event carries.
+    /// The transfer's id, which is copied into its event.
     pub id: String,
-    /// The account that pays.
+    /// The account to debit.
     pub from: String,
-    /// The account that is paid.
+    /// The account to credit.
     pub to: String,
-    /// In cents.
+    /// Amount, in cents.
     pub amount: u32,
 }
 
 /// An event of `ledger.transfers`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Transferred {
-    /// The transfer's own id.
+    /// The transfer's id.
     pub id: String,
-    /// The account that paid.
+    /// The debited account.
     pub from: String,
-    /// The account that was paid.
+    /// The credited account.
     pub to: String,
-    /// In cents.
+    /// Amount, in cents.
     pub amount: i64,
-    /// In cents; none in version 1.
+    /// Fee, in cents. Version 1 has no fees.
     #[serde(default)]
     pub fee: i64,
 }
 
-/// What the demo needs of an account's document, in the shape of either version.
+/// The part of an account document that the demo uses. It can be read from either version's shape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(from = "AccountJson")]
 pub struct Account {
-    /// In cents.
+    /// Balance, in cents.
     pub balance: i64,
 }
 
@@ -109,19 +110,19 @@ impl From<AccountJson> for Account {
     }
 }
 
-/// The id of the account of that number.
+/// Returns the id of the account with the given number.
 #[must_use]
 pub fn account_id(number: u32) -> String {
     format!("account-{number:04}")
 }
 
-/// The id of a client's transfer of that number.
+/// Returns the id of a client's transfer with the given number.
 #[must_use]
 pub fn transfer_id(client: usize, number: usize) -> String {
     format!("{client}-{number}")
 }
 
-/// The client and number of a transfer's id.
+/// Parses a transfer id into its client and number.
 #[must_use]
 pub fn parse_id(id: &str) -> Option<(usize, usize)> {
     let (client, number) = id.split_once('-')?;

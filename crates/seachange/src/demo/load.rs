@@ -1,4 +1,4 @@
-//! Clients that send commands one after the other until they are told to stop.
+//! A load generator: clients that each send one command at a time until they are stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,43 +11,43 @@ use environment::channel::oneshot;
 use crate::acknowledgements::Acknowledgements;
 use crate::connection::client_at;
 
-/// What one client sends.
+/// Generates the commands of one client.
 pub trait Script: Send + 'static {
-    /// A command, as it is remembered.
+    /// The record that is retained for each command.
     type Sent: Send + 'static;
-    /// The application that it is for.
+    /// The application that receives the commands.
     const APPLICATION: &'static str;
 
-    /// The command of that number.
+    /// Generates the command with the given number.
     fn next(&mut self, number: usize) -> Asked<Self::Sent>;
 
-    /// What the client was told of it.
+    /// Stores a command's outcome in its record.
     fn told(sent: &mut Self::Sent, end: End);
 }
 
-/// A command that is to be sent.
+/// A command to send.
 pub struct Asked<S> {
-    /// As it is remembered.
+    /// The record to retain for the command.
     pub sent: S,
-    /// Its name.
+    /// The command's name.
     pub command: &'static str,
-    /// Its payload.
+    /// The serialized payload.
     pub payload: serde_json::Result<Vec<u8>>,
 }
 
-/// What a client was told of a command.
+/// The outcome of a command, as seen by its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// It was applied by the entry at that index.
+    /// The command was applied.
     Acknowledged {
-        /// The entry.
+        /// Index of the entry that applied the command.
         index: u64,
     },
-    /// The application declined it.
+    /// The application refused the command.
     Refused,
-    /// An error; it may have been applied if the outcome is unknown.
+    /// The client returned an error.
     Failed {
-        /// Whether it may have been applied.
+        /// Whether the command may have been applied nevertheless.
         unknown: bool,
     },
 }
@@ -65,31 +65,31 @@ struct Shared {
     acknowledged: Acknowledgements,
 }
 
-/// How many errors callers saw, and how many attempts clients repeated by themselves, up to a moment.
+/// Cumulative counts of client errors and automatic retries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Errors.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Repeated attempts.
+    /// Number of automatic retries.
     pub retried: u64,
 }
 
-/// What a load has sent, and when it was acknowledged.
+/// The commands that a load sent, and the times of their acknowledgements.
 pub struct Sent<T> {
-    /// By client, in the order sent.
+    /// Each client's commands, in the order sent.
     pub by_client: Vec<Vec<T>>,
     shared: Arc<Shared>,
 }
 
 impl<T> Sent<T> {
-    /// The moments of all acknowledgements.
+    /// Returns the times of all acknowledgements.
     pub fn acknowledged(&self) -> &Acknowledgements {
         &self.shared.acknowledged
     }
 }
 
 impl<S: Script> Load<S> {
-    /// Starts a client for each of them, with a session and a connection of its own.
+    /// Starts one client per script, each with its own session and connection.
     pub fn start(
         scripts: impl IntoIterator<Item = S>,
         addresses: &[String],
@@ -122,7 +122,7 @@ impl<S: Script> Load<S> {
         Ok(load)
     }
 
-    /// Errors and repeated attempts so far.
+    /// Returns the number of errors and retries so far.
     pub fn counts(&self) -> Counts {
         Counts {
             failed: self.shared.failed.load(Ordering::Relaxed),
@@ -130,7 +130,7 @@ impl<S: Script> Load<S> {
         }
     }
 
-    /// Lets every client finish the command it is at.
+    /// Stops the load after each client has finished its current command.
     pub async fn stop(self) -> Sent<S::Sent> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut by_client = Vec::with_capacity(self.ends.len());
@@ -188,17 +188,17 @@ impl Sender {
     }
 }
 
-/// Numbers that only have to be spread (xorshift).
+/// A non-cryptographic pseudorandom number generator (xorshift).
 pub struct Random(u64);
 
 impl Random {
-    /// Those of one client, which differ from another's.
+    /// Returns a generator with a distinct seed for each client.
     pub fn of(client: usize) -> Random {
-        // Any numbers do, as long as they are not zero.
+        // Any seed works except zero.
         Random(0x9e37_79b9_7f4a_7c15 ^ (client as u64 + 1))
     }
 
-    /// A number below `limit`.
+    /// Returns a number less than `limit`.
     pub fn below(&mut self, limit: u32) -> u32 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

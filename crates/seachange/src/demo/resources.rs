@@ -1,4 +1,4 @@
-//! The example application `resources` as the demo meets it: its modules, and its commands and rows as JSON.
+//! The example application `resources` as used by the demo: its modules, and the JSON types of its commands and rows.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::package::Package;
 
-/// Resources 1, as kept in the repository: each is one document, properties and all.
+/// Returns the embedded package of resources 1, which stores each resource and its properties in one document.
 ///
 /// # Errors
-/// What is embedded is damaged.
+/// The embedded package is invalid.
 pub fn resources_1() -> anyhow::Result<Package> {
     Package::embedded(
         include_str!("../../../../apps/resources-1/manifest.toml"),
@@ -17,10 +17,10 @@ pub fn resources_1() -> anyhow::Result<Package> {
     )
 }
 
-/// Resources 2, as kept in the repository: properties have a table of their own.
+/// Returns the embedded package of resources 2, which stores properties in a separate table.
 ///
 /// # Errors
-/// What is embedded is damaged.
+/// The embedded package is invalid.
 pub fn resources_2() -> anyhow::Result<Package> {
     Package::embedded(
         include_str!("../../../../apps/resources-2/manifest.toml"),
@@ -28,49 +28,48 @@ pub fn resources_2() -> anyhow::Result<Package> {
     )
 }
 
-/// One of those that `import` brings.
+/// One resource in the payload of `import`.
 #[derive(Debug, Serialize)]
 pub struct Import {
-    /// Its id.
     pub id: String,
-    /// What it is.
+    /// The resource's type, such as `server`.
     pub kind: &'static str,
-    /// Its properties.
+    /// The initial properties, by name.
     pub properties: BTreeMap<&'static str, String>,
 }
 
 /// Payload of `set`.
 #[derive(Debug, Serialize)]
 pub struct SetProperty {
-    /// The resource.
+    /// Id of the resource.
     pub id: String,
-    /// The property.
+    /// Name of the property.
     pub name: String,
-    /// What it is to be.
+    /// The new value.
     pub value: String,
 }
 
 /// A document of table `resources` in version 2.
 #[derive(Debug, Deserialize)]
 pub struct Resource {
-    /// How often its properties were set.
+    /// Number of times that the resource's properties have been set.
     pub revision: u64,
 }
 
 /// A document of table `properties` in version 2.
 #[derive(Debug, Deserialize)]
 pub struct Properties {
-    /// By name.
+    /// Property values, by name.
     pub properties: BTreeMap<String, String>,
 }
 
-/// The id of the resource of that number.
+/// Returns the id of the resource with the given number.
 #[must_use]
 pub fn resource_id(number: u32) -> String {
     format!("resource-{number:07}")
 }
 
-/// The number of the resource of that id.
+/// Parses a resource id into its number.
 #[must_use]
 pub fn parse_id(id: &[u8]) -> Option<u32> {
     std::str::from_utf8(id).ok()?.strip_prefix("resource-")?.parse().ok()

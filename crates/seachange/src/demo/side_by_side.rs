@@ -1,4 +1,5 @@
-//! The third scene: another cluster takes over from the one that serves, hands back, and takes over for good, while clients set properties.
+//! The third demo scenario: a second cluster takes over, hands back, and then takes over again, while clients set
+//! properties.
 
 use std::time::Duration;
 
@@ -18,13 +19,13 @@ use crate::local_cluster::LocalCluster;
 use crate::output;
 use crate::package::PlanOptions;
 
-/// How often is looked how far it is.
+/// Interval for polling the progress of a migration or takeover.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Runs the scene; gives what it found and the clusters, which still run: the first one serves.
+/// Runs the scenario. Returns the report and the two running clusters, with the serving cluster first.
 ///
 /// # Errors
-/// It could not be run to its end. What it found to be wrong is no error, but stands in the report.
+/// The scenario could not be completed. Failed checks are not errors, and are listed in the report.
 pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Report, Vec<LocalCluster>)> {
     let old = Side::start(environment).await?;
     let new = Side::start(environment).await?;
@@ -63,13 +64,13 @@ impl Side {
         Ok(Side { cluster, admin })
     }
 
-    /// All that comes from another cluster.
+    /// Returns the migrations into this cluster that are in progress.
     async fn arriving(&self) -> anyhow::Result<Vec<MigrationRecord>> {
         let all = self.admin.migrations().await.map_err(explain)?.migrations;
         Ok(all.into_iter().filter(|one| !one.stage.is_final()).collect())
     }
 
-    /// Waits until changes come as they happen.
+    /// Waits until all incoming migrations have caught up and follow live changes. Returns the number of rows written.
     async fn follows(&self, environment: &Environment) -> anyhow::Result<u64> {
         loop {
             let arriving = self.arriving().await?;
@@ -81,7 +82,7 @@ impl Side {
         }
     }
 
-    /// Has it serve the clients of the other one.
+    /// Makes this cluster take over the clients of `other`.
     async fn take_over(&self, other: &Side, environment: &Environment) -> anyhow::Result<()> {
         self.follows(environment).await?;
         let asked = TakeoverRequest {
@@ -103,7 +104,7 @@ impl Side {
 struct Scene<'e> {
     environment: &'e Environment,
     load: Load<Sets>,
-    /// Where the phase begins that is under way.
+    /// The time and counts at the start of the current phase.
     from: (Moment, Counts),
     phases: Vec<Phase>,
 }
@@ -159,7 +160,7 @@ impl Scene<'_> {
         })
     }
 
-    /// A phase ends here, and the next begins.
+    /// Ends the current phase, labels it with `what`, and starts the next one.
     fn end(&mut self, what: &'static str) {
         let to = (self.environment.clock.now(), self.load.counts());
         let from = std::mem::replace(&mut self.from, to);

@@ -1,5 +1,5 @@
-//! The second scene: resources whose properties move into a table of their own while clients set them, with a leader killed at each phase:
-//! there, back, there again, and then for good.
+//! The second demo scenario: properties move into a separate table while clients set them. The upgrade is applied,
+//! reverted, applied again and finalized, and the leader is killed along the way.
 
 pub mod report;
 pub(super) mod sets;
@@ -26,30 +26,30 @@ use report::{MovedReport, PhaseReport, Report};
 use sets::Sets;
 use tally::{Expected, Set};
 
-/// Resources that one command brings.
+/// Number of resources per `import` command.
 const IMPORTED_AT_ONCE: u32 = 500;
-/// Commands that bring some at the same time.
+/// Number of concurrent `import` commands.
 const IMPORTS_AT_ONCE: usize = 8;
-/// How often is looked how far the rows are.
+/// Interval for polling the progress of the move.
 const POLL: Duration = Duration::from_millis(20);
 
-/// What is to be shown.
+/// Parameters of the scenario.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// How long nothing happens beside the clients' commands, in all.
+    /// Total duration of the steady-state phases.
     pub length: Duration,
-    /// Clients that each have one command on its way.
+    /// Number of clients, each with one command in flight.
     pub clients: usize,
-    /// Resources that there are.
+    /// Number of resources.
     pub resources: u32,
-    /// Rows that move a second, at most; none: as many as the cluster moves without being told.
+    /// Maximum number of rows moved per second, or `None` for the cluster's default.
     pub rows_per_second: Option<u64>,
 }
 
-/// Runs the scene; gives what it found and the cluster, which still runs.
+/// Runs the scenario. Returns the report and the running cluster.
 ///
 /// # Errors
-/// It could not be run to its end. What it found to be wrong is no error, but stands in the report.
+/// The scenario could not be completed. Failed checks are not errors, and are listed in the report.
 pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Report, LocalCluster)> {
     let mut cluster = start(environment).await?;
     let addresses = cluster.addresses();
@@ -82,7 +82,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     Ok((report, cluster))
 }
 
-/// Stops the clients, and finds out whether all that they were told is so.
+/// Stops the clients, and verifies the stored data against the outcomes that they received.
 pub(super) async fn conclude(
     plan: &Plan,
     load: Load<Sets>,
@@ -139,7 +139,8 @@ pub(super) async fn import(count: u32, addresses: &[String], environment: &Envir
     imports.try_for_each(|()| std::future::ready(Ok(()))).await
 }
 
-/// Compares all rows, read from the last node as anybody could, with what the clients were told.
+/// Reads all rows from the last node through the public API, and compares them with the outcomes that the clients
+/// received.
 async fn look(
     plan: &Plan,
     sent: &Sent<Set>,
@@ -163,7 +164,7 @@ async fn look(
     Ok(expected.conclude())
 }
 
-/// Something that happened while the clients set properties.
+/// One phase of a scenario, with the time and counts at its start and end.
 pub(super) struct Phase {
     pub what: &'static str,
     pub from: (Moment, Counts),
@@ -189,7 +190,7 @@ struct Scene<'e> {
     plan: Plan,
     environment: &'e Environment,
     load: Load<Sets>,
-    /// Where the phase begins that is under way.
+    /// The time and counts at the start of the current phase.
     from: (Moment, Counts),
     phases: Vec<Phase>,
     moved: Vec<MovedReport>,
@@ -236,14 +237,14 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// A phase ends here, and the next begins.
+    /// Ends the current phase, labels it with `what`, and starts the next one.
     fn end(&mut self, what: &'static str) {
         let to = (self.environment.clock.now(), self.load.counts());
         let from = std::mem::replace(&mut self.from, to);
         self.phases.push(Phase { what, from, to });
     }
 
-    /// Plans the change to the next version, and waits until some rows have moved.
+    /// Plans the upgrade to version 2, and waits until some rows have moved.
     async fn upgrade(&self, admin: &Admin) -> anyhow::Result<u64> {
         let change = resources::resources_2()?.plan(admin, &PlanOptions::default()).await?;
         let is_ready = |change: &client::wire::ChangeRecord| change.stage != Stage::Preparing;
@@ -261,7 +262,8 @@ impl Scene<'_> {
         Ok(change)
     }
 
-    /// Waits until the version of a change answers, and for a moment more; notes and gives how many rows have moved.
+    /// Waits until the change's version is active, and then for the settling time. Records the move, and returns the
+    /// formatted number of rows moved.
     async fn moved_by(&mut self, admin: &Admin, change: u64, since: Moment) -> anyhow::Result<String> {
         switched(admin, change, self.environment).await?;
         let took = self.environment.clock.now() - since;

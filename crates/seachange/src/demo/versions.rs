@@ -1,5 +1,5 @@
-//! The first scene: transfers from many clients, and meanwhile a rehearsal, a version switch, a killed leader and a broken version that is
-//! taken back by itself.
+//! The first demo scenario: many clients send transfers during a rehearsal, a version switch, a leader kill, and the
+//! automatic revert of a broken version.
 
 pub mod report;
 pub mod tally;
@@ -27,26 +27,26 @@ use report::{BalanceSum, Report};
 use timeline::{Rehearsed, Timeline};
 use transfers::Transfers;
 
-/// Accounts that are opened at the same time.
+/// Number of concurrent `open` commands.
 const OPENED_AT_ONCE: usize = 512;
-/// Cents that each account is opened with: more than transfers can ever take from it.
+/// Opening balance of each account, in cents. It is too large for the transfers to exhaust.
 pub const OPENING_BALANCE: i64 = 10_000_000;
-/// Commands that the new version is rehearsed on, at least.
+/// Minimum number of commands on which the new version is rehearsed.
 const REHEARSED: u64 = 1_000;
 
-/// What is to be shown.
+/// Parameters of the scenario.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// How long transfers run, about.
+    /// Approximate duration of the transfers.
     pub length: Duration,
-    /// Accounts that are opened; two at least.
+    /// Number of accounts to open. Must be at least two.
     pub accounts: u32,
 }
 
-/// Runs the demo; gives what it found and the cluster, which still runs.
+/// Runs the scenario. Returns the report and the running cluster.
 ///
 /// # Errors
-/// It could not be run to its end. What it found to be wrong is no error, but stands in the report.
+/// The scenario could not be completed. Failed checks are not errors, and are listed in the report.
 pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Report, LocalCluster)> {
     let mut cluster = start(environment).await?;
     let addresses = cluster.addresses();
@@ -89,12 +89,12 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     Ok((report, cluster))
 }
 
-/// Plans the change to the next version with a rehearsal; gives the change's id.
+/// Plans the upgrade to ledger 2 with a rehearsal. Returns the change's id.
 async fn plan_rehearsed(admin: &Admin) -> anyhow::Result<u64> {
     let options = PlanOptions {
         rehearse: Some(RehearsalRequest {
             commands: Some(REHEARSED),
-            // What the fee changes.
+            // These differences are caused by the new fee.
             expected: ["reply:transfer", "events:ledger.transfers/fee", "rows:accounts"]
                 .map(str::to_owned)
                 .into(),
@@ -105,7 +105,7 @@ async fn plan_rehearsed(admin: &Admin) -> anyhow::Result<u64> {
     ledger::ledger_2()?.plan(admin, &options).await
 }
 
-/// Waits until the rehearsal of a change has seen enough; gives what was found.
+/// Waits until the rehearsal of a change has passed, and returns its results.
 async fn rehearsed(admin: &Admin, change: u64, environment: &Environment) -> anyhow::Result<Rehearsed> {
     let has_passed = |change: &ChangeRecord| change.rehearsal.as_ref().is_some_and(|rehearsal| rehearsal.passed);
     let change = follow(admin, change, environment, has_passed).await?;
@@ -117,7 +117,7 @@ async fn rehearsed(admin: &Admin, change: u64, environment: &Environment) -> any
     })
 }
 
-/// Waits until every row has the shape of the version in force; gives how many had not.
+/// Waits until every row has the shape of the active version. Returns the number of rows that were converted.
 async fn converted(admin: &Admin, environment: &Environment) -> anyhow::Result<u64> {
     loop {
         let conversions = admin.app("ledger").await.map_err(explain)?.conversions;
@@ -128,8 +128,8 @@ async fn converted(admin: &Admin, environment: &Environment) -> anyhow::Result<u
     }
 }
 
-/// Makes the change to the broken version, and waits until it has been taken back by itself; gives where that was: the entry,
-/// and the command of it.
+/// Upgrades to the broken version, and waits for the automatic revert. Returns the index of the entry that caused the
+/// revert, and the position of the command in it.
 async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<(u64, u64)> {
     let id = ledger::ledger_3()?.plan(admin, &PlanOptions::default()).await?;
     let change = Watch::new(Shown::Nothing, environment)
@@ -172,8 +172,8 @@ async fn open_accounts(
         .await
 }
 
-/// What happens while the transfers run: the switch, the kill and the restart, a version that is taken back by itself; and
-/// steady time before, between and after them.
+/// Runs the scenario's events while the transfers continue: the switch, the kill and restart of the leader, and the
+/// automatic revert. Steady-state periods separate them.
 async fn timeline(
     cluster: &mut LocalCluster,
     load: &Load<Transfers>,

@@ -2,64 +2,68 @@ use serde::Serialize;
 
 use super::{Checked, Times};
 
-/// An fdatasync that takes longer makes every command wait noticeably.
+/// Threshold for `fdatasync` latency, in seconds. Above it, every command is noticeably delayed.
 const FSYNC_P99_MAX: f64 = 0.05;
-/// An entry that takes longer to apply holds up all behind it.
+/// Threshold for the time to apply one entry, in seconds. A slow entry delays all later entries.
 const APPLY_P99_MAX: f64 = 0.1;
-/// Entries committed and not applied: a node that is so far behind answers stale reads with old rows.
+/// Threshold for entries that are committed but not applied. A node that lags this far serves outdated rows to stale
+/// reads.
 const APPLY_LAG_MAX: f64 = 1000.0;
-/// A heartbeat waits for no disk: what takes longer is the network, or a process that gets no processor.
+/// Threshold for heartbeat latency, in seconds. Heartbeats involve no disk I/O, so a higher latency points to the
+/// network or to CPU starvation.
 const HEARTBEAT_P99_MAX: f64 = 0.05;
-/// Appends that take longer although fsync and heartbeats do not: the connection carries too little.
+/// Threshold for append latency, in seconds. If appends are slow but fsync and heartbeats are not, the connection lacks
+/// bandwidth.
 const APPEND_P99_MAX: f64 = 0.25;
-/// A way that takes long each time is a long way, as between data centres. One that does so now and then is in trouble: its p99
-/// is so many times its p50.
+/// Ratio of p99 to p50 above which a link counts as unstable. A link that is consistently slow is merely long, as
+/// between data centres.
 const UNSTEADY: f64 = 3.0;
-/// Part of the disk that is to be free.
+/// Minimum fraction of the disk that should be free.
 const DISK_FREE_MIN: f64 = 0.1;
-/// Seconds by which a clock may be off. Log time goes by most of them, so with one more like it there is nothing to go by.
+/// Maximum clock skew, in seconds. Log time follows the majority of clocks, so one more skewed clock may leave no
+/// reliable majority.
 const CLOCK_OFF_MAX: f64 = 5.0;
-/// Elections within ten minutes: a rolling upgrade makes one for each leader that stops.
+/// Maximum number of elections in ten minutes. A rolling upgrade causes one each time it stops a leader.
 pub const ELECTIONS_MAX: u64 = 5;
 
-/// Why a node needs attention.
+/// The reason why a node needs attention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// It does not answer.
+    /// The node does not respond.
     Unreachable,
-    /// It does not apply.
+    /// The node has stopped applying entries.
     Parked,
-    /// Its disk is nearly full.
+    /// The disk is nearly full.
     DiskSpace,
-    /// Its disk is slow.
+    /// The disk is slow.
     Fsync,
-    /// Its apply is slow, or far behind.
+    /// The node applies entries slowly, or lags far behind.
     Apply,
-    /// The way to it is slow.
+    /// The network link to the node is slow.
     Network,
-    /// Its clock is off.
+    /// The node's clock is skewed.
     Clock,
-    /// The cluster elects again and again.
+    /// The cluster holds frequent elections.
     Elections,
-    /// Its readiness check fails for a reason that no other cause explains.
+    /// The readiness check fails for a reason that no other cause explains.
     NotReady,
 }
 
-/// What is wrong with a node.
+/// A problem with one node.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Finding {
-    /// Its id.
+    /// The node's id.
     pub node: u64,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Why.
+    /// The diagnosed cause.
     pub cause: Cause,
-    /// For people: which node, what it is, and by which threshold.
+    /// A description that names the node, the problem and the exceeded threshold.
     pub text: String,
 }
 
-/// What the measures say, in order of the nodes; at most one finding each, the one that explains the others.
+/// Diagnoses the nodes, in order. Each node has at most one finding: the cause that best explains its other symptoms.
 #[must_use]
 pub fn findings(nodes: &[Checked]) -> Vec<Finding> {
     nodes.iter().filter_map(finding).collect()
@@ -186,7 +190,8 @@ fn clock(node: &Checked) -> Found {
     Some((Cause::Clock, text))
 }
 
-/// Times that are shown and past a threshold, of nodes for which nothing is found: they are old, or were one of few.
+/// Returns notes on latencies that exceed a threshold but did not lead to a finding, for example because the samples
+/// are old or few.
 #[must_use]
 pub fn remarks(nodes: &[Checked]) -> Vec<String> {
     let quiet = nodes.iter().filter(|node| finding(node).is_none());
@@ -220,7 +225,7 @@ fn remarks_of(node: &Checked) -> impl Iterator<Item = String> + '_ {
     })
 }
 
-/// The leader's to tell: all members saw about the same.
+/// Reports frequent elections only for the leader, because all members see about the same number.
 fn elections(node: &Checked) -> Found {
     (node.leads && node.elections > ELECTIONS_MAX).then(|| {
         let text = format!(
@@ -232,7 +237,7 @@ fn elections(node: &Checked) -> Found {
     })
 }
 
-/// Seconds, as people read them.
+/// Formats a duration, given in seconds, with a suitable unit.
 #[must_use]
 pub fn time(seconds: f64) -> String {
     match seconds {
@@ -242,7 +247,7 @@ pub fn time(seconds: f64) -> String {
     }
 }
 
-/// Bytes, as people read them.
+/// Formats a size in bytes with a suitable unit.
 #[must_use]
 pub fn bytes(bytes: f64) -> String {
     match bytes {

@@ -1,17 +1,20 @@
 use std::collections::BTreeMap;
 
-/// A page of measures, read back.
+/// A parsed metrics page.
 #[derive(Debug, Clone, Default)]
 pub struct Scrape(BTreeMap<String, Vec<(Labels, f64)>>);
 
 type Labels = BTreeMap<String, String>;
 
-/// Upper bounds with how many values lay at or below each.
+/// A cumulative histogram: pairs of an upper bound and the number of values at or below it.
+///
+/// Invariant: the pairs are sorted by bound.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Histogram(Vec<(f64, f64)>);
 
 impl Scrape {
-    /// Reads Prometheus' text format. Lines that cannot be read are passed over: they come from another version.
+    /// Parses the Prometheus text format. Skips lines that cannot be parsed, because they may come from another
+    /// version.
     #[must_use]
     pub fn read(text: &str) -> Scrape {
         let mut samples: BTreeMap<String, Vec<(Labels, f64)>> = BTreeMap::new();
@@ -23,7 +26,7 @@ impl Scrape {
         Scrape(samples)
     }
 
-    /// The first sample of that name with those labels, among others.
+    /// Returns the first sample with the given name that has at least the given labels.
     #[must_use]
     pub fn value(&self, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
         let samples = self.0.get(name)?;
@@ -31,7 +34,7 @@ impl Scrape {
         samples.iter().find(fits).map(|(_, value)| *value)
     }
 
-    /// The histogram of that name with those labels; empty where there is none.
+    /// Returns the histogram with the given name and labels, or an empty histogram if there is none.
     #[must_use]
     pub fn histogram(&self, name: &str, labels: &[(&str, &str)]) -> Histogram {
         let samples = self.0.get(&format!("{name}_bucket"));
@@ -49,7 +52,7 @@ fn has(found: &Labels, wanted: &[(&str, &str)]) -> bool {
         .all(|(name, value)| found.get(*name).is_some_and(|found| found == value))
 }
 
-/// Name, labels and value of a line such as `name{label="value"} 1`.
+/// Parses a line such as `name{label="value"} 1` into its name, labels and value.
 fn sample(line: &str) -> Option<(&str, Labels, f64)> {
     let (head, value) = line.rsplit_once(' ')?;
     let value = number(value)?;
@@ -67,7 +70,7 @@ fn sample(line: &str) -> Option<(&str, Labels, f64)> {
     Some((name, labels, value))
 }
 
-/// The text up to the closing quote, and what follows it.
+/// Returns the unescaped text up to the closing quote, and the remainder after the quote.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let mut out = String::new();
     let mut letters = text.char_indices();
@@ -92,7 +95,8 @@ fn number(text: &str) -> Option<f64> {
 }
 
 impl Histogram {
-    /// What came after `earlier`. A process that was started again in between has nothing to take off.
+    /// Subtracts an earlier scrape of the same histogram. If the process restarted in between, returns this histogram
+    /// unchanged.
     #[must_use]
     pub fn since(&self, earlier: &Histogram) -> Histogram {
         let same = self.0.len() == earlier.0.len() && self.count() >= earlier.count();
@@ -103,14 +107,14 @@ impl Histogram {
         Histogram(both.map(|((bound, now), (_, then))| (*bound, now - then)).collect())
     }
 
-    /// How many values there are.
+    /// Returns the total number of values.
     #[must_use]
     pub fn count(&self) -> f64 {
         self.0.last().map_or(0.0, |(_, count)| *count)
     }
 
-    /// The value that this part of all (0 to 1) does not exceed, by a straight line within its bucket as Prometheus does
-    /// it; the highest bound where it lies beyond that. None where there are no values.
+    /// Returns the quantile `part` (0 to 1), interpolated linearly within its bucket as Prometheus does. Returns the
+    /// highest finite bound if the quantile exceeds it, and `None` if the histogram is empty.
     #[must_use]
     pub fn quantile(&self, part: f64) -> Option<f64> {
         let rank = self.count() * part;

@@ -11,12 +11,12 @@ use environment::channel::oneshot;
 
 use crate::commands::serve::Ready;
 
-/// How long a node may take to drain when it is asked to stop.
+/// Time limit for a node to drain and exit after it is asked to stop.
 const STOP_MAX: Duration = Duration::from_secs(10);
-/// Bytes of a log's end that an error shows.
+/// Number of bytes from the end of a log that are included in an error.
 const LOG_END_BYTES: usize = 2000;
 
-/// One node as a child process. It ends when this value is dropped, and when this process ends.
+/// One node, running as a child process. It exits when this value is dropped or when the parent process exits.
 #[derive(Debug)]
 pub struct LocalNode {
     program: PathBuf,
@@ -27,7 +27,7 @@ pub struct LocalNode {
     process: Option<Child>,
 }
 
-/// The name of the node started as that one.
+/// Returns the name of the node with the given number: `a`, `b` and so on.
 pub(super) fn name_of(number: usize) -> String {
     char::from_digit(u32::try_from(number).unwrap_or(u32::MAX) + 10, 36).map_or(format!("node-{number}"), String::from)
 }
@@ -112,12 +112,12 @@ impl LocalNode {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
-            // Ctrl-C is for the program that started it, which stops it in its own time.
+            // A separate process group keeps Ctrl-C from reaching the node. The parent process stops the node itself.
             .process_group(0);
         if let Some(peer) = &self.join {
             command.args(["--join", peer]);
         }
-        // What the operator has set for nodes of their own is none of this one's.
+        // The user's `SEACHANGE_*` variables are meant for their own nodes, and must not affect this one.
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
             if text.starts_with("SEACHANGE_") && !matches!(&*text, "SEACHANGE_LOG" | "SEACHANGE_CODE_CACHE") {
@@ -127,7 +127,7 @@ impl LocalNode {
         command
     }
 
-    /// Where it serves Kafka's protocol, if it was told to.
+    /// Returns the node's Kafka address, if Kafka is enabled.
     #[must_use]
     pub fn kafka(&self) -> Option<&str> {
         self.ready.kafka.as_deref()
@@ -141,43 +141,43 @@ impl LocalNode {
         self.flags.extend(flags);
     }
 
-    /// Its name.
+    /// Returns the node's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.ready.name
     }
 
-    /// Where it serves HTTP and the client protocol.
+    /// Returns the node's address for HTTP and the client protocol.
     #[must_use]
     pub fn http(&self) -> &str {
         &self.ready.http
     }
 
-    /// Where it serves its peers.
+    /// Returns the node's peer address.
     #[must_use]
     pub fn peer(&self) -> &str {
         &self.ready.peer
     }
 
-    /// Its process, while it runs.
+    /// Returns the process id, if the node is running.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Child::id)
     }
 
-    /// Its data directory.
+    /// Returns the node's data directory.
     #[must_use]
     pub fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
 
-    /// Where it logs.
+    /// Returns the path of the node's log file.
     #[must_use]
     pub fn log_path(&self) -> PathBuf {
         self.directory.join("log.txt")
     }
 
-    /// The end of its log, for an error.
+    /// Returns the end of the node's log, for use in an error message.
     #[must_use]
     pub fn log_end(&self) -> String {
         let text = std::fs::read(self.log_path()).unwrap_or_default();
@@ -188,7 +188,7 @@ impl LocalNode {
         }
     }
 
-    /// Whether it could not start because somebody else has one of its ports, as far as it logged.
+    /// Returns whether the node's log shows that one of its ports was already in use.
     pub(super) fn port_was_taken(&self) -> bool {
         self.log_end().contains("Address already in use")
     }
@@ -205,14 +205,14 @@ impl LocalNode {
         Ok(())
     }
 
-    /// Closes its standard input, on which it drains and ends.
+    /// Closes the node's standard input, which makes it drain and exit.
     pub(super) fn ask_to_stop(&mut self) {
         if let Some(process) = &mut self.process {
             drop(process.stdin.take());
         }
     }
 
-    /// Waits for it to end by itself and gives how it did; ends it if that takes too long.
+    /// Waits for the node to exit, and returns its exit status. Kills the node if it does not exit in time.
     pub(super) async fn wait_for_end(&mut self, environment: &Environment) -> anyhow::Result<ExitStatus> {
         let deadline = environment.clock.now() + STOP_MAX;
         while let Some(process) = &mut self.process {

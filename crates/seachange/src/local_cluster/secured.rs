@@ -1,4 +1,4 @@
-//! Certificates for a cluster on this machine, made for it and gone with it.
+//! Temporary certificates for a local cluster.
 
 use std::path::Path;
 
@@ -7,14 +7,14 @@ use environment::Environment;
 
 use super::node;
 
-/// Days for which they are good.
+/// Validity period of the certificates.
 const DAYS: u32 = 2;
 
-/// Makes them in a directory: one for all of so many nodes. Gives the flags that they are started with, and the environment of a client that
-/// speaks TLS alone.
+/// Creates a CA in `directory`, and one certificate that is valid for all `nodes` nodes. Returns the flags for the
+/// nodes, and an environment for clients that only use TLS.
 ///
 /// # Errors
-/// The disk failed.
+/// The files could not be written.
 pub fn certify(directory: &Path, nodes: usize, environment: Environment) -> anyhow::Result<(Vec<String>, Environment)> {
     let now_ms = environment.clock.wall_ms();
     let write = |name: &str, made: credentials::Made| -> std::io::Result<()> {

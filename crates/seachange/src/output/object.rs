@@ -13,7 +13,7 @@ use serde_json::value::{RawValue, to_raw_value};
 pub struct JsonObject(BTreeMap<String, Box<RawValue>>);
 
 impl JsonObject {
-    /// Takes the fields of `value`.
+    /// Creates an object from the fields of `value`.
     ///
     /// # Errors
     /// `value` does not serialize as an object.

@@ -2,15 +2,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-/// Parts of a schema that are looked at, and how deep they may lie: references may lead in circles.
+/// Limits on the number of subschemas visited and on their nesting depth. They are needed because references can form
+/// cycles.
 const PARTS_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 32;
 
-/// What a command's schema says of the fields of its payload, as far as it matters for cells of a table.
+/// The field types from a command's JSON Schema, used to convert CSV and TSV cells.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Types(BTreeMap<String, Kinds>);
 
-/// The types that a field may have.
+/// The set of JSON types that a field allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Kinds {
     text: bool,
@@ -23,7 +24,7 @@ pub(super) struct Kinds {
 }
 
 impl Types {
-    /// As a JSON Schema has them.
+    /// Extracts the types of the top-level fields from a JSON Schema.
     #[must_use]
     pub fn of_schema(schema: &Value) -> Types {
         let mut types = Types::default();
@@ -37,7 +38,7 @@ impl Types {
         types
     }
 
-    /// Fields for numbers that need not be whole, by their names as in JSON.
+    /// Returns the JSON-quoted names of the fields that have the type `number` but not `integer`.
     pub(super) fn floats(&self) -> BTreeSet<Vec<u8>> {
         let floats = self.0.iter().filter(|(_, kinds)| kinds.number && !kinds.whole);
         floats
@@ -51,7 +52,7 @@ impl Types {
 }
 
 impl Kinds {
-    /// A column that is to stay text.
+    /// The type of a column that is always kept as a string.
     pub(super) const TEXT: Kinds = Kinds {
         text: true,
         whole: false,
@@ -61,7 +62,7 @@ impl Kinds {
         nested: false,
     };
 
-    /// Adds what a part of the field's schema says by itself.
+    /// Adds the types that one subschema declares directly.
     fn add(&mut self, schema: &Value) {
         let several = schema["type"].as_array().into_iter().flatten();
         several.chain([&schema["type"]]).for_each(|name| match name.as_str() {
@@ -77,7 +78,8 @@ impl Kinds {
         self.text |= values.chain([&schema["const"]]).any(Value::is_string);
     }
 
-    /// The cell as JSON; none: the field is left out. What does not fit the types stays text, for the application to judge.
+    /// Converts a cell to JSON, or returns `None` to omit the field. A cell that matches none of the types becomes a
+    /// string, which the application can then reject.
     pub(super) fn read(self, cell: &str) -> Option<String> {
         let text = || Some(Value::from(cell).to_string());
         let is_open = self == Kinds::default();
@@ -112,7 +114,7 @@ impl Kinds {
     }
 }
 
-/// Shows `visit` a schema and all that it is put together of, with how many parts may still be looked at.
+/// Calls `visit` for a schema and every subschema that it is composed of, passing the remaining visit budget.
 fn each_part(
     root: &Value,
     schema: &Value,
@@ -138,7 +140,7 @@ fn referred<'a>(root: &'a Value, schema: &Value) -> Option<&'a Value> {
     root.pointer(schema["$ref"].as_str()?.strip_prefix('#')?)
 }
 
-/// As JSON, pandas and spreadsheets write it.
+/// Parses a boolean as written by JSON, pandas and spreadsheets.
 fn truth(cell: &str) -> Option<bool> {
     match cell {
         "true" | "True" | "TRUE" => Some(true),
@@ -147,15 +149,15 @@ fn truth(cell: &str) -> Option<bool> {
     }
 }
 
-/// A cell that is a number in JSON. One with noughts in front is a code, and so is one with more digits than a program
-/// keeps.
+/// Returns the cell if it is a valid JSON number. A cell with leading zeros, or an integer that does not fit in 64
+/// bits, is treated as an identifier instead.
 fn number(cell: &str) -> Option<&str> {
     let number: serde_json::Number = serde_json::from_str(cell).ok()?;
     let has_all_digits = number.is_i64() || number.is_u64() || cell.contains(['.', 'e', 'E']) || cell == "-0";
     has_all_digits.then_some(cell)
 }
 
-/// `66.0` is how pandas writes the whole numbers of a column with gaps.
+/// Strips an all-zero fraction. pandas writes the integers of a column with missing values as `66.0`.
 fn without_noughts(number: &str) -> &str {
     match number.split_once('.') {
         Some(("-0", noughts)) if noughts.bytes().all(|byte| byte == b'0') => "0",
@@ -226,7 +228,7 @@ mod tests {
             assert_eq!(types.of_field(field).read(cell).as_deref(), expected, "{field} {cell}");
         }
         assert_eq!(types.floats(), BTreeSet::from([b"\"rate\"".to_vec()]));
-        // A schema that refers to itself ends.
+        // The traversal of a recursive schema terminates.
         let circle = json!({"anyOf": [{"$ref": "#"}, {"$ref": "#"}], "properties": {"a": {"$ref": "#/properties/a"}}});
         assert_eq!(Types::of_schema(&circle).of_field("a"), Kinds::default());
     }

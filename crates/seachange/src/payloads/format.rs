@@ -2,23 +2,23 @@ use std::fmt;
 
 use serde::de::IgnoredAny;
 
-/// How payloads stand in a file.
+/// The format of a payload file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// One JSON value a line
+    /// One JSON value per line
     Ndjson,
-    /// A JSON array with a payload in each element, or values one after another, over as many lines as they like
+    /// A JSON array of payloads, or concatenated JSON values; values may span lines
     Json,
-    /// Columns apart by commas or semicolons, with a header
+    /// Comma- or semicolon-separated values, with a header
     Csv,
-    /// Columns apart by tabs, with a header
+    /// Tab-separated values, with a header
     Tsv,
-    /// Each line as it is, JSON or not
+    /// One payload per line, sent unmodified
     Lines,
 }
 
 impl Format {
-    /// The format of a file with that first line.
+    /// Detects the format from a file's first line.
     pub(super) fn of(line: &[u8]) -> Format {
         let line = line.trim_ascii();
         if line.is_empty() || serde_json::from_slice::<IgnoredAny>(line).is_ok() {
@@ -45,7 +45,7 @@ impl fmt::Display for Format {
     }
 }
 
-/// What lies between the columns of a table with that header.
+/// Returns the column delimiter for a table with the given header.
 pub(super) fn delimiter(format: Format, header: &[u8]) -> u8 {
     match (format, most_frequent(header)) {
         (Format::Tsv, _) => b'\t',
@@ -54,7 +54,7 @@ pub(super) fn delimiter(format: Format, header: &[u8]) -> u8 {
     }
 }
 
-/// The most frequent of the bytes that part columns, outside quotation marks.
+/// Returns the most frequent delimiter outside quotation marks, if there is any.
 fn most_frequent(line: &[u8]) -> Option<u8> {
     let mut counts = [(b',', 0), (b'\t', 0), (b';', 0)];
     let mut is_quoted = false;
@@ -64,7 +64,7 @@ fn most_frequent(line: &[u8]) -> Option<u8> {
             *count += 1;
         }
     }
-    // The first of those that are equally frequent.
+    // On a tie, the earliest candidate wins.
     let (by, count) = counts.into_iter().rev().max_by_key(|(_, count)| *count)?;
     (count > 0).then_some(by)
 }

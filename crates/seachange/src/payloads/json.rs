@@ -6,27 +6,27 @@ use serde::de::IgnoredAny;
 use super::whole::whole_numbers;
 use super::{Payload, Source, Types, Unreadable, too_large};
 
-/// JSON values one after another, or the elements of one array, over as many lines as they like.
+/// Reads concatenated JSON values, or the elements of one top-level array. Values may span lines.
 pub(super) struct Values {
     source: Source,
     floats: BTreeSet<Vec<u8>>,
     stage: Stage,
-    /// How many values were read.
+    /// Number of values read so far.
     count: u64,
     line: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Nothing was read yet: an opening bracket is that of the array.
+    /// At the start of the file, where an opening bracket starts the top-level array.
     Begin,
-    /// Behind the opening bracket, or a comma.
+    /// After the opening bracket or a comma.
     Element { may_end: bool },
-    /// Behind an element.
+    /// After an element.
     Comma,
-    /// Behind the array.
+    /// After the closing bracket.
     End,
-    /// There is no array around the values.
+    /// In a file of concatenated values, without a top-level array.
     Bare,
 }
 
@@ -74,7 +74,7 @@ impl Values {
             false => {
                 if let Err(error) = serde_json::from_slice::<IgnoredAny>(&value) {
                     let error = error.to_string();
-                    // Its place is one in the value without blanks, which nobody can see.
+                    // The error's position refers to the minified value, so it would mislead the user.
                     let what = error.split(" at line ").next().unwrap_or(&error);
                     self.line = from_line;
                     return Err(self.wrong(what));
@@ -88,7 +88,8 @@ impl Values {
         Ok(Payload { place, content })
     }
 
-    /// The bytes of the value that begins here, without the blanks between its parts; no more than show that it is too large.
+    /// Reads the next value, without whitespace between tokens. Stops storing bytes once the value exceeds the maximum
+    /// command size.
     fn read_value(&mut self) -> Result<Vec<u8>, Unreadable> {
         let mut value = Vec::new();
         let (mut depth, mut in_string, mut is_escaped) = (0_u64, false, false);

@@ -6,11 +6,11 @@ use client::wire::limits::COMMAND_BYTES_MAX;
 use super::whole::whole_numbers;
 use super::{Payload, Source, Types, Unreadable, too_large};
 
-/// One payload a line; blank lines are none.
+/// Reads one payload per line, skipping blank lines.
 pub(super) struct Lines {
     source: Source,
     line: u64,
-    /// What [`whole_numbers`] leaves alone; none: everything is left alone.
+    /// The fields that [`whole_numbers`] must not change, or `None` to pass lines through unmodified.
     floats: Option<BTreeSet<Vec<u8>>>,
 }
 
@@ -34,7 +34,7 @@ impl Lines {
     pub(super) fn next_payload(&mut self) -> Result<Option<Payload>, Unreadable> {
         loop {
             let mut line = Vec::new();
-            // The line's end may take two bytes.
+            // Allow two extra bytes for a CRLF line ending.
             let most = COMMAND_BYTES_MAX as u64 + 2;
             if self.source.by_ref().take(most).read_until(b'\n', &mut line)? == 0 {
                 return Ok(None);

@@ -11,7 +11,7 @@ type Bytes = Box<dyn Read + Send>;
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 
-/// What a file begins with that is neither text nor packed text, what it is, and what to do about it.
+/// Unsupported file types, each as its magic bytes, a description and a remedy.
 const REFUSED: [(&[u8], &str, &str); 8] = [
     (
         b"PK\x03\x04",
@@ -47,7 +47,7 @@ const REFUSED: [(&[u8], &str, &str); 8] = [
     ),
 ];
 
-/// The bytes of a file unpacked, and how they were packed, in words that follow the format's name.
+/// Returns a reader of the decompressed file, and a description of the compression to append to the format's name.
 pub(super) fn unpack(file: Bytes) -> Result<(Bytes, &'static str), Unreadable> {
     let (head, file) = look(file)?;
     let (unpacked, packing): (Bytes, _) = if head.starts_with(GZIP) {
@@ -76,7 +76,8 @@ fn refuse(head: &[u8]) -> Result<(), Unreadable> {
     }
 }
 
-/// Reads as many bytes as tell what a file is, and no more than there are now: the rest may still have to be typed.
+/// Reads just enough bytes to identify the file type, because standard input may block. Returns those bytes, and a
+/// reader of the whole file.
 fn look(mut file: Bytes) -> Result<(Vec<u8>, Bytes), Unreadable> {
     let mut head = Vec::new();
     let begins = REFUSED.iter().map(|(begin, ..)| *begin).chain([GZIP, ZSTD]);
@@ -94,7 +95,7 @@ fn look(mut file: Bytes) -> Result<(Vec<u8>, Bytes), Unreadable> {
     Ok((head, Box::new(file)))
 }
 
-/// Says in its errors how the file is packed.
+/// A decompressor whose errors name the compression format.
 struct Named<R>(R, &'static str);
 
 impl<R: Read> Read for Named<R> {
@@ -112,11 +113,11 @@ impl<R: Read> Read for Named<R> {
     }
 }
 
-/// All frames of a file that is packed with zstd.
+/// A reader over all frames of a zstd file.
 struct Frames<R> {
     file: BufReader<R>,
     decoder: FrameDecoder,
-    /// A frame has begun, and not all of it was given.
+    /// Whether a frame has been started but not completely returned.
     is_open: bool,
 }
 

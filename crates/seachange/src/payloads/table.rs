@@ -9,25 +9,27 @@ use serde_json::Value;
 use super::cell::Kinds;
 use super::{Expected, Payload, Source, Unreadable, too_large};
 
-/// Bytes that may be read for one row. The reader takes more at once than a row needs.
+/// Maximum number of bytes to read for one row. It exceeds the command size limit because the CSV reader reads ahead.
 const ROW_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
-/// Rows with a header: each gives an object with a field for each of its cells.
+/// Reads a CSV or TSV file with a header. Each row becomes a JSON object with one field per cell.
 pub(super) struct Table {
     rows: csv::Reader<Bounded>,
-    /// What may still be read for the row that is being read.
+    /// Remaining byte budget for the current row.
     left: Arc<AtomicUsize>,
-    /// Name, as in JSON, and types of each column; none for one without a name.
+    /// The JSON-quoted name and the types of each column, or `None` for an unnamed column.
     columns: Vec<Option<(String, Kinds)>>,
     names: Vec<String>,
 }
 
-/// A source that ends with an error where a row has no end: one quotation mark too many would otherwise bring the rest of the
-/// file into memory. Lines end in one way, however the file ends them: the reader would miscount others.
+/// A reader that fails if one row is too long. Otherwise, an unbalanced quotation mark would load the rest of the file
+/// into memory.
+///
+/// It also normalizes line endings to `\n`, because the CSV reader would miscount other line endings.
 struct Bounded {
     source: Source,
     left: Arc<AtomicUsize>,
-    /// The last byte was a carriage return.
+    /// Whether the last byte was a carriage return.
     has_returned: bool,
 }
 
@@ -92,7 +94,7 @@ impl Table {
         })
     }
 
-    /// The names of the columns, apart from those without one, which are left out.
+    /// Returns the column names, omitting unnamed columns.
     pub(super) fn columns(&self) -> &[String] {
         &self.names
     }
@@ -180,9 +182,9 @@ mod tests {
         );
         assert_eq!(read("a;b\r\n1;2,5\r\n").1, [r#"2 {"a":1,"b":"2,5"}"#]);
         assert_eq!(read("a\tb\n1\t2\n").0, "TSV with the columns a, b");
-        // As on an old Macintosh.
+        // Classic Mac OS line endings.
         assert_eq!(read("a,b\r1,2\r3,4\r").1, [r#"2 {"a":1,"b":2}"#, r#"3 {"a":3,"b":4}"#]);
-        // pandas gives the index no name.
+        // pandas writes its index as an unnamed column.
         assert_eq!(read(",a\n0,5\n").1, [r#"2 {"a":5}"#]);
     }
 

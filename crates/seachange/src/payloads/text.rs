@@ -4,26 +4,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Unreadable;
 
-/// Bytes that are read at once.
+/// Number of bytes read at a time.
 const PIECE: usize = 64 << 10;
-/// What some programs put in front of UTF-8.
+/// The UTF-8 byte order mark.
 const MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Reads UTF-8, without a byte-order mark, and ends with an [`Unreadable`] where something else comes.
+/// A reader that validates UTF-8 and strips a byte order mark. It fails with an [`Unreadable`] at the first invalid or
+/// zero byte.
 pub(super) struct Text<R> {
     from: R,
-    /// What was read and not given yet: up to `good` it is text; behind it lies part of a character, or what is none.
+    /// The read buffer.
+    ///
+    /// Invariant: `given <= good <= piece.len()`. The bytes before `good` are valid text. The rest is an incomplete
+    /// character or invalid data.
     piece: Vec<u8>,
     given: usize,
     good: usize,
     has_begun: bool,
-    /// Ends of lines that were found in good text.
+    /// Number of newlines in the validated text.
     lines: u64,
     bytes: Arc<AtomicU64>,
 }
 
 impl<R: Read> Text<R> {
-    /// `bytes` counts what was read.
+    /// Creates a reader that adds the number of bytes read to `bytes`.
     pub(super) fn new(from: R, bytes: Arc<AtomicU64>) -> Text<R> {
         Text {
             from,
@@ -36,7 +40,7 @@ impl<R: Read> Text<R> {
         }
     }
 
-    /// Reads the next piece; at the end there is none.
+    /// Reads and validates the next chunk. At the end of the input, no valid bytes remain.
     fn fill(&mut self) -> std::io::Result<()> {
         self.piece.drain(..self.good);
         (self.given, self.good) = (0, 0);
@@ -68,7 +72,7 @@ impl<R: Read> Text<R> {
         }
     }
 
-    /// Finds how much of the piece is text.
+    /// Determines how much of the buffer is valid text.
     fn check(&mut self, is_end: bool) -> std::io::Result<()> {
         let (mut good, mut is_bad) = match std::str::from_utf8(&self.piece) {
             Ok(_) => (self.piece.len(), false),
@@ -115,7 +119,7 @@ fn no_text(byte: u8, line: u64) -> Unreadable {
 mod tests {
     use super::*;
 
-    /// Gives a byte at a time.
+    /// A reader that returns one byte at a time.
     struct Slow(Vec<u8>);
 
     impl Read for Slow {

@@ -1,14 +1,16 @@
 use std::collections::BTreeSet;
 
-/// Writes whole numbers as such that stand in JSON as `66.0`, the way pandas writes those of a column with gaps; the value
-/// is the same, and a field for whole numbers takes it. Fields of `floats`, by their names as in JSON, stay as they are.
+/// Rewrites numbers such as `66.0` as integers, so that integer fields accept them. pandas writes the integers of a
+/// column with missing values that way.
+///
+/// Top-level fields whose JSON-quoted names are in `floats` are left unchanged.
 pub(super) fn whole_numbers(json: Vec<u8>, floats: &BTreeSet<Vec<u8>>) -> Vec<u8> {
     if memchr::memmem::find(&json, b".0").is_none() {
         return json;
     }
     let mut out = Vec::with_capacity(json.len());
     let (mut depth, mut at) = (0_u32, 0);
-    // The last string, and the field of the outermost object that we are in.
+    // Byte ranges of the most recent string, and of the name of the current top-level field.
     let (mut string, mut field) = (0..0, 0..0);
     while at < json.len() {
         match json[at] {
@@ -42,7 +44,7 @@ pub(super) fn whole_numbers(json: Vec<u8>, floats: &BTreeSet<Vec<u8>>) -> Vec<u8
     out
 }
 
-/// Where the string that begins at `from` is over.
+/// Returns the position just after the string that starts at `from`.
 fn end_of_string(json: &[u8], from: usize) -> usize {
     let mut at = from + 1;
     while let Some(byte) = json.get(at) {

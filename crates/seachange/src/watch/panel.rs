@@ -6,11 +6,11 @@ use crate::style::Mark;
 /// Colours a piece of text.
 pub(super) type Paint = fn(&str, Mark) -> String;
 
-/// Cells of a bar.
+/// Width of a progress bar, in characters.
 const BAR_CELLS: usize = 20;
 
-/// Where a change stands, as lines that are drawn anew: its stages, its nodes, what it waits for, how long it may still stay
-/// without a word, and what may be done about it.
+/// Returns the lines of the status panel: the change's stages, node readiness, blockers, confirmation deadline and
+/// available commands.
 pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<String> {
     if record.stage.is_final() {
         return Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
     lines
 }
 
-/// All stages in a row, the one that it is in marked.
+/// Formats all stages on one line, highlighting the current one.
 fn stages(stage: Stage, paint: Paint) -> String {
     let all = [Stage::Preparing, Stage::Ready, Stage::Switched, Stage::Finalized];
     let shown = all.map(|one| match one == stage {
@@ -60,7 +60,7 @@ fn stages(stage: Stage, paint: Paint) -> String {
     format!("  {}", shown.join(" > "))
 }
 
-/// How many of the voters are ready, and which.
+/// Formats the number and the names of the nodes that are ready.
 fn nodes(record: &ChangeRecord) -> String {
     let ready: Vec<&str> = record
         .readiness
@@ -86,7 +86,8 @@ fn bar(done: u64, total: u64) -> String {
     format!("[{}{}]", "#".repeat(cells), "-".repeat(BAR_CELLS - cells))
 }
 
-/// How far a rehearsal has come, by whichever of the two that were asked for is less far.
+/// Formats the progress of a rehearsal. The bar shows the command count or the duration, whichever is further from its
+/// target.
 fn rehearsed(rehearsal: &RehearsalRecord) -> String {
     let commands = rehearsal.asked.commands.map(|wanted| (rehearsal.commands, wanted));
     let time = rehearsal.asked.for_ms.map(|wanted| (rehearsal.lasted_ms, wanted));

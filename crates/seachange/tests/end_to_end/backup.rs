@@ -1,4 +1,4 @@
-//! A backup taken while the cluster serves, and the cluster that is made of it.
+//! Backing up a running cluster, and restoring a new cluster from the backup.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::binary::{CommandLine, cluster, program, run};
 use crate::served::{Served, json_of};
 
-/// The part of a digest that the rows sum up to.
+/// Returns the part of a digest that covers the rows.
 fn rows_of(digest: &Value) -> String {
     digest.as_str().unwrap().split('-').next().unwrap().to_owned()
 }
@@ -32,7 +32,7 @@ async fn a_backup_taken_under_load_becomes_a_new_cluster_with_the_same_digest() 
     line.ok(&["send", "flights", "flight", "--file", file]);
     let place = tempfile::tempdir().unwrap();
     let (backup, restored) = (place.path().join("backup"), place.path().join("restored"));
-    // More comes while the backup is taken.
+    // More commands arrive while the backup is taken.
     let at = cluster.addresses().join(",");
     let sender = Command::new(program())
         .args(["send", "flights", "flight", "--file", file, "--json"])
@@ -86,9 +86,9 @@ async fn a_backup_taken_under_load_becomes_a_new_cluster_with_the_same_digest() 
         let late = node.run(&["tail", "flights.late"]);
         assert!(late.lines().count() >= 300, "the streams came along");
     }
-    // The restored cluster takes commands; the old one goes on without it.
+    // The restored cluster accepts commands, and the old cluster continues independently.
     second.run(&["send", "flights", "flight", "--file", file]);
-    // One of them may still be compiling what it runs.
+    // One of the nodes may still be compiling the module.
     until(&environment, "both have applied them", || {
         let is_new = |member: &Value| rows_of(&member["digest"]) != rows_of(&backed["digest"]);
         members(&status(&second)).iter().all(is_new)

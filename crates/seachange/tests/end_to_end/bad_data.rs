@@ -27,7 +27,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A cluster of one that has written a file of every kind.
+/// Starts a single-node cluster that has written every kind of file.
 async fn with_files() -> LocalCluster {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
@@ -117,14 +117,14 @@ async fn a_file_of_a_newer_format_is_refused_by_name_and_nothing_is_changed() {
         assert!(given.err.contains(&path.display().to_string()), "{given:?}");
         assert_eq!(std::fs::read(&path).unwrap(), bytes, "{file:?} was changed");
     }
-    // The original is as good as it was.
+    // The original directory is unaffected.
     cluster.restart(0).await.unwrap();
     let line = CommandLine::of(&cluster);
     assert!(line.ok(&["get", "ledger", "accounts", "ada"]).contains("50"));
     cluster.stop().await;
 }
 
-/// Some file below a directory.
+/// Returns any file under a directory.
 fn file_under(directory: &Path) -> PathBuf {
     let first = std::fs::read_dir(directory).unwrap().next();
     let path = first.expect("it is not empty").unwrap().path();
@@ -138,7 +138,7 @@ async fn a_directory_of_another_node_or_cluster_is_refused() {
     one.stop_node(0).await.unwrap();
     let directory = tempfile::tempdir().unwrap();
 
-    // The whole directory, started to join the other cluster, which runs.
+    // Start a copy of the whole directory, and tell it to join the other, running cluster.
     let mine = directory.path().join("mine");
     copy(&one.nodes()[0].data(), &mine);
     let given = serve(&mine, &["--join", other.nodes()[0].peer()]);
@@ -148,7 +148,7 @@ async fn a_directory_of_another_node_or_cluster_is_refused() {
         "{given:?}"
     );
 
-    // Parts of it, put into that of the other.
+    // Mix parts of the directory into the other cluster's directory.
     other.stop_node(0).await.unwrap();
     for part in ["identity", "log"] {
         let mixed = directory.path().join(format!("mixed-{part}"));
@@ -168,7 +168,7 @@ async fn a_directory_of_another_node_or_cluster_is_refused() {
         );
     }
 
-    // Both are as good as they were.
+    // Both original directories are unaffected.
     for cluster in [&mut one, &mut other] {
         cluster.restart(0).await.unwrap();
         CommandLine::of(cluster).ok(&["get", "ledger", "accounts", "ada"]);

@@ -1,5 +1,5 @@
-//! Bad input on every port and on the command line: each gets an error that says what is wrong, nothing is lost, and the
-//! node goes on. Packages and directories have files of their own.
+//! Malformed input on every port and on the command line. Each case must get a descriptive error, lose no data, and
+//! leave the node running. Invalid packages and data directories are tested in other modules.
 
 use std::process::Command;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::binary::{CommandLine, cluster, program, run};
 
-/// How long a node may take to answer or to close.
+/// Time limit for a node to respond or to close the connection.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A cluster of one with an account, and what it looked like before anything bad was sent to it.
+/// A single-node cluster with one account, and the digest of its rows before any bad input was sent.
 pub struct Unharmed {
     pub cluster: LocalCluster,
     pub environment: Environment,
@@ -49,13 +49,13 @@ impl Unharmed {
         self.cluster.nodes()[0].peer()
     }
 
-    /// The node has the rows that it had, answers, and takes commands; it was not started anew in between.
+    /// Checks that the node still has the same rows, responds, accepts commands, and has not restarted.
     pub async fn check(self) {
         assert_eq!(rows(&self.line), self.rows, "the rows have changed");
         self.check_but_modules().await;
     }
 
-    /// As [`Unharmed::check`], where modules that arrived may have made rows of their own.
+    /// Like [`Unharmed::check`], but allows for the extra rows that uploaded modules create.
     pub async fn check_but_modules(self) {
         let accounts = self.line.ok(&["scan", "ledger", "accounts", "--all"]);
         assert_eq!(accounts, "ada\t{\"owner\":\"Ada\",\"balance\":1000}");
@@ -67,8 +67,8 @@ impl Unharmed {
     }
 }
 
-/// The digest of all rows: the first half of a node's digest. The second half is that of its history, in which what was
-/// refused stands too.
+/// Returns the digest of all rows, which is the first half of a node's digest. The second half covers the history,
+/// which includes refused commands.
 fn rows(line: &CommandLine) -> String {
     let status: Value = serde_json::from_str(&line.ok(&["status", "--json"])).unwrap();
     let digest = status["members"][0]["digest"].as_str().unwrap();
@@ -78,21 +78,21 @@ fn rows(line: &CommandLine) -> String {
 /// Sends bytes, and reads until the node has closed the connection.
 async fn say(address: &str, bytes: &[u8], environment: &Environment) -> Vec<u8> {
     let mut stream = environment.network.connect(address).await.unwrap();
-    // The node may have closed already, which is as good.
+    // The node may already have closed the connection, which is acceptable.
     let _ = stream.write_all(bytes).await;
     rest(&mut stream, environment).await
 }
 
-/// What the node says until it closes the connection.
+/// Reads everything that the node sends until it closes the connection.
 async fn rest(stream: &mut Box<dyn Stream>, environment: &Environment) -> Vec<u8> {
     let mut answer = Vec::new();
     let read = environment::timeout(environment, PATIENCE, stream.read_to_end(&mut answer)).await;
-    // The system may report bytes that were never read as a reset, after the answer.
+    // If the node leaves input unread, the OS may report a connection reset after the response.
     let _ = read.expect("the node closes the connection");
     answer
 }
 
-/// One request, and the status and body of its answer.
+/// Sends one request, and returns the status and body of the response.
 pub async fn http(unharmed: &Unharmed, method: &str, path: &str, body: &[u8]) -> (u16, String) {
     let mut request = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
@@ -207,7 +207,7 @@ async fn http_requests_that_cannot_be_served_are_told_why() {
             "{problem}"
         );
     }
-    // At the limit exactly, a body is the application's to refuse.
+    // A body of exactly the maximum size reaches the application, which refuses it.
     let (_, at_limit) = http(&unharmed, "POST", "/v1/apps/ledger/commands/open", &big(1 << 20)).await;
     assert!(!at_limit.contains("too_large"), "{at_limit}");
     unharmed.check().await;
@@ -233,7 +233,7 @@ fn client_hello() -> Vec<u8> {
     bytes
 }
 
-/// The code of the last answer on a connection of the client protocol.
+/// Returns the code of the last error frame on a client protocol connection.
 fn last_code(answer: &[u8]) -> Option<Code> {
     let mut bytes = bytes::BytesMut::from(answer);
     let mut last = None;
@@ -271,7 +271,7 @@ async fn client_frames_past_their_limit_or_of_garbage_end_their_connection_only(
         let answer = say(unharmed.http(), &all, &unharmed.environment).await;
         assert_eq!(last_code(&answer), Some(Code::Malformed), "{what}: {answer:?}");
     }
-    // Without a hello there is nobody to answer to but with an error.
+    // Without a valid hello, the node can only respond with an error.
     for garbage in [&[0xff; 4096][..], &client_frame(u32::MAX, &[0; 64])] {
         let mut all = frames::MAGIC.to_vec();
         all.extend_from_slice(garbage);
@@ -281,7 +281,7 @@ async fn client_frames_past_their_limit_or_of_garbage_end_their_connection_only(
     unharmed.check().await;
 }
 
-/// A frame of the peer protocol.
+/// Encodes a frame of the peer protocol.
 fn peer_frame(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut checked = vec![kind];
     checked.extend_from_slice(&0_u64.to_le_bytes());
@@ -292,7 +292,7 @@ fn peer_frame(kind: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A hello of the peer protocol, after its magic.
+/// Encodes the magic bytes and the hello of the peer protocol.
 pub fn peer_hello(versions: (u16, u16), cluster: ClusterId) -> Vec<u8> {
     let mut body = Vec::new();
     versions.encode(&mut body);
@@ -339,7 +339,7 @@ async fn garbage_on_the_peer_port_ends_its_connection_only() {
         let answer = say(address, &all, environment).await;
         assert_eq!(answer.get(8), Some(&2), "{what}: greeted, then closed: {answer:?}");
     }
-    // What is a frame, and none that means anything, is answered with why; the connection lives on.
+    // A well-formed frame with a meaningless body gets an error response, and the connection stays open.
     for kind in [10, 11, 12, 13, 20, 21, 22, 1, 2, 100] {
         let mut stream = environment.network.connect(address).await.unwrap();
         let all = [good.as_slice(), &peer_frame(kind, &[0xfe; 32])].concat();
@@ -399,7 +399,7 @@ async fn many_who_never_finish_their_heads_keep_nobody_waiting() {
         stream.write_all(begun).await.unwrap();
         slow.push(stream);
     }
-    // They are all still there while the others are served.
+    // The slow connections are still open while the other clients are served.
     unharmed.check().await;
     drop(slow);
 }

@@ -1,4 +1,4 @@
-//! Modules and manifests that cannot be, and upgrades that may not be.
+//! Invalid modules and manifests, and upgrades that are not allowed.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::bad_input::{Unharmed, http};
 use crate::binary::app;
 
-/// An application by hand, whose text each case spoils.
+/// Returns the source of a WAT application, which each case corrupts.
 fn counter() -> String {
     std::fs::read_to_string(app("counter-wat").join("counter.wat")).unwrap()
 }
@@ -54,7 +54,7 @@ async fn a_module_that_cannot_run_is_refused_with_its_reason() {
     let line = &unharmed.line;
     let too_large = [wasm("(module)"), vec![0; 8 << 20]].concat();
     let trapping = started("(func $start unreachable) (start $start)");
-    // What cannot be read is not asked about.
+    // The CLI rejects an unreadable module locally, without contacting the cluster.
     let (unread, refused) = (1, 6);
     for (code, module, says) in [
         (unread, b"#!/bin/sh".to_vec(), "no WASM module"),
@@ -86,7 +86,7 @@ async fn a_module_that_cannot_run_is_refused_with_its_reason() {
     let changes = line.ok(&["change", "list", "--json"]);
     assert_eq!(changes.lines().count(), 1, "nothing but ledger was planned: {changes}");
 
-    // Whoever plans over HTTP and has not tried it is told by the nodes, before anything is switched.
+    // If a client plans over HTTP without validating the module first, the nodes report the problem before the switch.
     let digest = Digest::of(&trapping);
     let (status, answer) = http(&unharmed, "PUT", &format!("/v1/modules/{digest}"), &trapping).await;
     assert_eq!(status, 200, "{answer}");
@@ -194,7 +194,7 @@ async fn a_manifest_that_contradicts_itself_is_refused_with_its_reason() {
         (with(&format!("about = \"{}\"", "x".repeat(64 << 10))), "are the most"),
     ] {
         let directory = package(&manifest, &module);
-        // What cannot be read is not asked about.
+        // The CLI rejects an unparsable manifest locally, without contacting the cluster.
         let code = if ["manifest", "tabels"].contains(&says) { 1 } else { 6 };
         let error = unharmed
             .line
@@ -206,7 +206,7 @@ async fn a_manifest_that_contradicts_itself_is_refused_with_its_reason() {
     unharmed.check_but_modules().await;
 }
 
-/// The example ledger with another manifest.
+/// Returns a package of the example ledger with a modified manifest.
 fn ledger(version: u32, change: impl Fn(String) -> String) -> tempfile::TempDir {
     let from = app("ledger-2");
     let manifest = std::fs::read_to_string(from.join("manifest.toml")).unwrap();
@@ -285,7 +285,7 @@ async fn an_upgrade_that_may_not_be_is_refused_with_its_reason() {
     let foretold = line.fails(5, &allowed);
     assert!(foretold.contains("it would be taken, with 1 warning"), "{foretold}");
 
-    // What is asked for again is found done.
+    // Repeating an installation or upgrade succeeds without effect.
     let ledger_2 = text_of(&app("ledger-2"));
     line.ok(&["app", "install", &text_of(&app("ledger-1"))]);
     line.ok(&["app", "upgrade", "ledger", &ledger_2]);

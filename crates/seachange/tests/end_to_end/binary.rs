@@ -6,7 +6,7 @@ use std::sync::Once;
 use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 
-/// The binary under test.
+/// Returns the path of the binary under test.
 pub fn program() -> &'static Path {
     // Nodes compile the built-in modules while a request waits. A dozen nodes doing so at once would miss its deadline.
     static CODE_CACHE_FILLED: Once = Once::new();
@@ -23,12 +23,12 @@ pub fn program() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_seachange"))
 }
 
-/// An example application, as kept in the repository.
+/// Returns the directory of an example application in the repository.
 pub fn app(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps").join(name)
 }
 
-/// A cluster of the binary.
+/// Starts a local cluster of the binary under test.
 pub async fn cluster(nodes: usize) -> (LocalCluster, Environment) {
     let environment = environment::real::environment();
     (start_cluster(program(), nodes, &[], &environment).await, environment)
@@ -41,12 +41,12 @@ pub async fn start_cluster(program: &Path, nodes: usize, flags: &[&str], environ
     started.await.unwrap()
 }
 
-/// The command line, told where a cluster is.
+/// Runs CLI commands against a cluster.
 pub struct CommandLine {
     at: String,
 }
 
-/// What a command gave.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub struct Given {
     pub code: i32,
@@ -63,19 +63,19 @@ impl CommandLine {
         CommandLine { at }
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub fn run(&self, arguments: &[&str]) -> Given {
         run(Command::new(program()).args(arguments).env("SEACHANGE_AT", &self.at))
     }
 
-    /// Runs a command that must succeed, and gives its output without the last line's end.
+    /// Runs a command that must succeed, and returns its output without trailing whitespace.
     pub fn ok(&self, arguments: &[&str]) -> String {
         let given = self.run(arguments);
         assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
         given.out.trim_end().to_owned()
     }
 
-    /// Runs a command that must end with this exit code, and gives its error.
+    /// Runs a command that must exit with `code`, and returns its standard error.
     pub fn fails(&self, code: i32, arguments: &[&str]) -> String {
         let given = self.run(arguments);
         assert_eq!(given.code, code, "{arguments:?}: {given:?}");
@@ -96,20 +96,20 @@ impl CommandLine {
         Following { child, out }
     }
 
-    /// Makes the change to a version of an example application.
+    /// Installs a version of an example application.
     pub fn install(&self, name: &str) {
         self.ok(&["app", "install", &app(name).display().to_string()]);
     }
 }
 
-/// A command that runs.
+/// A running command.
 pub struct Following {
     child: Child,
     out: BufReader<ChildStdout>,
 }
 
 impl Following {
-    /// Reads its output up to a line that says that.
+    /// Reads output until it contains `says`.
     pub fn until(&mut self, says: &str) {
         let mut read = String::new();
         while !read.contains(says) {
@@ -119,27 +119,27 @@ impl Following {
         }
     }
 
-    /// Reads a line.
+    /// Reads one line of output.
     pub fn line(&mut self) -> String {
         let mut read = String::new();
         self.out.read_line(&mut read).unwrap();
         read
     }
 
-    /// Ends it.
+    /// Kills the command.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Reads a line, which is JSON.
+    /// Reads one line of output, and parses it as JSON.
     pub fn json(&mut self) -> serde_json::Value {
         let mut read = String::new();
         self.out.read_line(&mut read).unwrap();
         serde_json::from_str(&read).unwrap_or_else(|error| panic!("{error}: {read:?}"))
     }
 
-    /// Waits for its end, and gives what it said since.
+    /// Waits for the command to exit, and returns its remaining output.
     pub fn ended(mut self) -> Given {
         let mut out = String::new();
         self.out.read_to_string(&mut out).unwrap();
@@ -152,7 +152,7 @@ impl Following {
     }
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 pub fn run(command: &mut Command) -> Given {
     let Output { status, stdout, stderr } = command.output().unwrap();
     Given {

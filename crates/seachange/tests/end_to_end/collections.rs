@@ -1,4 +1,4 @@
-//! Documents in collections, written and read over HTTP as anybody would who has no code of their own.
+//! The document store, used over plain HTTP without any application code.
 
 mod drops;
 mod expiry;
@@ -39,7 +39,7 @@ async fn wait_until(environment: &Environment, condition: impl AsyncFn() -> bool
     assert!(reached.is_ok(), "the condition was not reached");
 }
 
-/// Requests to one node of a cluster.
+/// An HTTP client for one node of a cluster.
 struct Node {
     http: Http,
     address: String,
@@ -69,7 +69,7 @@ impl Node {
         self.http.send_to(&self.address, &request).await.unwrap()
     }
 
-    /// Status and body.
+    /// Sends a request, and returns the status and the JSON body.
     async fn json(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let answer = self.ask(method, path, &[], body).await;
         (answer.status, serde_json::from_slice(&answer.body).unwrap_or_default())
@@ -88,7 +88,7 @@ async fn documents_need_no_code_from_the_first_request_on() {
             address: addresses[place].clone(),
         }
     };
-    // Another node than the leader installs the application, makes the collection, and writes.
+    // A follower installs the application, creates the collection, and writes.
     let node = at((leader + 1) % 3);
     let dune = r#"{"title":"Dune", "author":"Frank Herbert", "price":9.990}"#;
     let first = node.ask("PUT", "/books/documents/dune", &[], dune).await;
@@ -165,7 +165,7 @@ async fn documents_need_no_code_from_the_first_request_on() {
     assert_eq!(node.ask("DELETE", "/books/documents/emma", &[], "").await.status, 204);
     assert_eq!(other.json("GET", "/books/documents/emma", "").await.0, 404);
 
-    // What the documents that are there do not allow is refused, and stands in nobody's way.
+    // Rules that the existing documents violate are rejected, and do not block later changes.
     let alike = json!({"indexes": [{"name": "year", "fields": ["kind"], "unique": true}]});
     for id in ["x", "y"] {
         let path = format!("/books/documents/{id}");
@@ -207,7 +207,7 @@ async fn what_is_no_json_is_kept_as_it_is_up_to_a_limit() {
             .await
             .unwrap()
     };
-    // It begins as gzip does, which is unpacked elsewhere.
+    // The data starts with the gzip magic bytes, but must not be decompressed.
     let mut whole: Vec<u8> = (0..BLOB_BYTES_MAX)
         .map(|place| u8::try_from(place % 251).unwrap())
         .collect();
@@ -220,7 +220,7 @@ async fn what_is_no_json_is_kept_as_it_is_up_to_a_limit() {
         (200, &"image/png".parse().unwrap())
     );
     assert!(read.body == whole, "{} bytes", read.body.len());
-    // Sent twice in a session, it is written once.
+    // A request that is sent twice in a session is applied once.
     let session = node
         .http
         .send_to(&node.address, &HttpRequest::post("/v1/sessions", ""))
@@ -265,7 +265,7 @@ async fn what_is_no_json_is_kept_as_it_is_up_to_a_limit() {
     let line = CommandLine::of(&cluster);
     assert_eq!(line.ok(&["scan", "documents", "pieces"]), "");
 
-    // The command line sends and shows bytes as they are, too.
+    // The CLI also sends and prints bytes unmodified.
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), b"\x01a\x00\x00\x00\x00bytes \xff\n").unwrap();
     line.ok(&["send", "documents", "piece", "--bytes", file.path().to_str().unwrap()]);

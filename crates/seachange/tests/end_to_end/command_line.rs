@@ -1,4 +1,4 @@
-//! The command line as people and programs use it: examples, JSON, colours, pages, exit codes.
+//! General CLI behavior: help examples, JSON output, colours, paging and exit codes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,7 +17,7 @@ fn help(words: &[&str]) -> String {
     given.out
 }
 
-/// The lines of a command's help that show an example.
+/// Returns the example lines from a command's help.
 fn examples(words: &[&str]) -> Vec<String> {
     let help = help(words);
     let after = help
@@ -30,7 +30,7 @@ fn examples(words: &[&str]) -> Vec<String> {
     examples
 }
 
-/// A place that looks like this repository to somebody who types examples.
+/// Creates a working directory that contains the files that the examples refer to.
 fn place_for_examples() -> tempfile::TempDir {
     let place = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(app(".").canonicalize().unwrap(), place.path().join("apps")).unwrap();
@@ -45,7 +45,7 @@ fn place_for_examples() -> tempfile::TempDir {
     place
 }
 
-/// Runs a line in a shell, in which `seachange` is the binary under test.
+/// Runs a shell command line, with the binary under test on the `PATH` as `seachange`.
 fn shell(line: &str, place: &Path, at: &str) -> Given {
     let bin: PathBuf = program().parent().unwrap().into();
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
@@ -203,7 +203,7 @@ async fn a_scan_goes_through_all_pages() {
         (&json!("a-0000"), &json!(0))
     );
 
-    // Whoever reads has enough after one line: nothing is said about it.
+    // The reader closes the pipe after one line, which must not be reported as an error.
     let piped = "{ seachange scan ledger accounts --all; echo ended with $? >&2; } | head -n 1";
     let piped = shell(piped, Path::new("."), &cluster.addresses().join(","));
     assert_eq!(keys(&piped.out), ["a-0000"]);
@@ -249,7 +249,7 @@ async fn errors_are_objects_for_programs() {
             "{error}"
         );
     }
-    // One a line that went wrong, and one for the whole.
+    // There is one error object for each failed line, and one for the command as a whole.
     let file = accounts(2);
     std::fs::write(file.path(), format!("{open}\nnonsense\n")).unwrap();
     let given = line.run(&[

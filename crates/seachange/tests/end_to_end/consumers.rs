@@ -1,4 +1,4 @@
-//! Named consumers: each event at least once, whoever leads, and nothing again that was committed.
+//! Named consumers: events are delivered at least once across leader changes, and committed events are not redelivered.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -100,7 +100,7 @@ async fn a_consumer_is_steered_by_hand_and_stops_on_request() {
     line.ok(&["consumer", "reset", STREAM, "audit", "--to", "start"]);
     assert_eq!(place(&line), (0, 4));
 
-    // One who follows is stopped with ctrl-c, and has then committed what it printed.
+    // After Ctrl-C, `tail --follow` has committed everything that it printed.
     let mut following = Command::new(program())
         .args(["tail", STREAM, "--follow", "--consumer", "audit", "--json"])
         .env("SEACHANGE_AT", cluster.addresses().join(","))
@@ -114,7 +114,7 @@ async fn a_consumer_is_steered_by_hand_and_stops_on_request() {
         .flat_map(|line| offsets(&line.unwrap()))
         .collect();
     assert_eq!(printed, [0, 1, 2, 3]);
-    // It commits while it goes on; and what came last when it is stopped.
+    // It commits periodically while it runs, and commits the last events when it is interrupted.
     while place(&line) != (4, 0) {
         environment.sleep(std::time::Duration::from_millis(50)).await;
     }
@@ -169,7 +169,7 @@ async fn a_trimmed_stream_says_what_is_gone_and_what_to_do() {
         assert!(behind.contains("consumer reset"), "{behind}");
     };
     shows_it(&line);
-    // Whatever was not in a checkpoint yet is in the log.
+    // The trim survives a crash, because anything that is not checkpointed yet is in the log.
     cluster.kill(0).unwrap();
     cluster.restart(0).await.unwrap();
     shows_it(&line);

@@ -1,10 +1,10 @@
-//! Clients that send a command in a version of before, once a version that takes only the next one answers.
+//! Compatibility with older clients after an upgrade: upcasts, downcasts and payload schemas.
 
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, app, cluster};
 
-/// Ledger 2, which takes only version 2 of a transfer, and makes that of version 1 by a program.
+/// Returns a ledger 2 package that accepts only version 2 of `transfer`, and upcasts version 1 with `program`.
 fn package(program: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let manifest = std::fs::read_to_string(app("ledger-2").join("manifest.toml")).unwrap();
@@ -50,13 +50,13 @@ async fn a_client_of_before_is_served_by_a_version_that_takes_only_the_next_payl
     let why = refused.out.lines().find_map(|line| line.split_once(why)).unwrap().1;
     let missing = "application transform, which runs its programs, is not installed yet";
     assert!(refused.out.contains(missing), "{refused:?}");
-    // Whoever does not ask first is refused for the same, and nothing is planned, nor installed for it.
+    // Without a dry run, the upgrade is rejected for the same reason, and nothing is planned or installed.
     let told = line.fails(6, &["app", "upgrade", "ledger", &broken]);
     assert!(told.contains("nothing was planned") && told.contains(why), "{told}");
     let changes = line.ok(&["change", "list", "--json"]);
     assert_eq!(changes.lines().count(), 1, "{changes}");
 
-    // Dollars became cents.
+    // The upcast converts dollars to cents.
     let next = package(".amount = .amount * 100");
     let next = next.path().display().to_string();
     let foretold = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
@@ -67,7 +67,7 @@ async fn a_client_of_before_is_served_by_a_version_that_takes_only_the_next_payl
         assert!(foretold.contains(said), "{said}: {foretold}");
     }
     line.ok(&["app", "upgrade", "ledger", &next, "--stay-on-trap"]);
-    // A fee of 1 each; what stood at 1,000 pays 2 dollars, then 2 cents.
+    // Each transfer has a fee of 1. The balance of 1,000 first pays 2 dollars, and then 2 cents.
     assert_eq!(transfer(&line, &json!(2), "1")["from"], 799);
     assert_eq!(transfer(&line, &json!(2), "2")["from"], 796);
     let usage = line.ok(&["app", "show", "ledger", "--usage"]);
@@ -87,7 +87,7 @@ async fn a_client_of_before_is_served_by_a_version_that_takes_only_the_next_payl
     assert!(needed.contains("runs programs of ledger"), "{needed}");
 }
 
-/// Ledger 2, whose events say the fee, and so have version 2.
+/// Returns a ledger 2 package whose events include the fee, and therefore have version 2.
 fn with_fees_told(downcast: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let mut manifest = std::fs::read_to_string(app("ledger-2").join("manifest.toml")).unwrap();
@@ -157,7 +157,7 @@ async fn a_consumer_that_is_pinned_gets_events_as_it_knows_them() {
     };
     let as_emitted = [(Value::Null, Value::Null), (json!(1), json!(2))];
     assert_eq!(values(&[]), as_emitted);
-    // The first version is not written.
+    // The version field is omitted for version 1.
     let as_version_1 = [(Value::Null, Value::Null), (Value::Null, Value::Null)];
     assert_eq!(values(&["--event-version", "1"]), as_version_1);
     assert_eq!(values(&["--event-version", "2"]), as_emitted);
@@ -170,7 +170,7 @@ async fn a_consumer_that_is_pinned_gets_events_as_it_knows_them() {
         "{usage}"
     );
 
-    // What a program fails on is not left out: whoever asks for it is told why.
+    // An event that the downcast fails on is not skipped. The reader gets the error.
     transfer(&line, &json!(13), "1");
     let failed = line.fails(1, &["tail", "ledger.transfers", "--event-version", "1", "--from", "2"]);
     assert!(
@@ -185,7 +185,7 @@ async fn a_consumer_that_is_pinned_gets_events_as_it_knows_them() {
     );
 }
 
-/// A version of ledger that says what a transfer looks like.
+/// Returns a ledger package with a schema for the `transfer` payload.
 fn with_schema(name: &str, schema: &Value) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let manifest = std::fs::read_to_string(app(name).join("manifest.toml")).unwrap();

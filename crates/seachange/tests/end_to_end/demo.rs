@@ -1,4 +1,4 @@
-//! The demo itself: three processes, a switch and a SIGKILL under load, every transfer looked for from outside.
+//! Runs the demo: three processes, a switch and a SIGKILL under load, with every transfer verified from the outside.
 
 use std::process::Command;
 
@@ -25,8 +25,8 @@ fn the_demo_loses_and_doubles_nothing() {
         report["revert"]["index"].as_u64() > report["switch"]["index"].as_u64(),
         "{report}"
     );
-    // On a machine that is busy with other tests an election may come at any time, and with it a repeated attempt: then
-    // only the exit code may say so.
+    // On a machine that is busy with other tests, an election can cause a retry at any time. That is the only permitted
+    // reason for the demo to fail.
     assert_eq!(given.code == 0, report["ok"] == json!(true), "{given:?}");
     assert!(
         report["ok"] == json!(true) || report["switch"]["retried"] != 0 || report["revert"]["retried"] != 0,

@@ -1,4 +1,4 @@
-//! The author's loop: each build runs at once.
+//! `seachange app dev`, which installs each build immediately.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ async fn each_build_takes_the_place_of_the_one_before_without_a_number_of_its_ow
     let copy = |from: &str| {
         let manifest = std::fs::read_to_string(app(from).join("manifest.toml")).unwrap();
         std::fs::write(directory.path().join("manifest.toml"), manifest).unwrap();
-        // What the build brings.
+        // This file simulates the output of the build.
         std::fs::copy(app(from).join("ledger.wasm"), directory.path().join("built")).unwrap();
     };
     let dev = |build: &str| line.run(&["app", "dev", &place, "--once", "--build", build]);

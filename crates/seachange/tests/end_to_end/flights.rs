@@ -1,5 +1,5 @@
-//! Real input: 2,000 flights into three nodes, the application switched half-way and the leader killed once, compared
-//! with what a few lines of the test make of the same file.
+//! Sends 2,000 real flights to three nodes, with an upgrade halfway and one leader kill. Compares the result with a
+//! reference implementation in the test.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,10 +14,10 @@ use serde_json::Value;
 
 use crate::binary::{CommandLine, app, cluster};
 
-/// Commands on their way at the same time.
+/// Number of commands in flight at once.
 const IN_FLIGHT: usize = 32;
 
-/// A line of the file, and where it was applied.
+/// A line of the file, and the index at which it was applied.
 #[derive(Clone)]
 struct Flight {
     line: Value,
@@ -30,7 +30,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends a part of the lines; every one must be applied.
+    /// Sends a range of the lines, all of which must be applied.
     async fn send(&self, part: Range<usize>) -> Vec<Flight> {
         let sent = self.lines[part].iter().map(|line| async move {
             let reply = self.client.submit("flights", "flight", 1, line.clone()).await.unwrap();
@@ -44,10 +44,10 @@ impl Sender {
     }
 }
 
-/// The rule of the application, written anew.
+/// The expected results, computed by a reference implementation of the application.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Expected {
-    /// By airport and, from the switch on, by route: flights and minutes.
+    /// Number of flights and minutes of delay, by airport. `routes` has the same by route, from the switch onwards.
     airports: BTreeMap<String, (u64, i64)>,
     routes: BTreeMap<String, (u64, i64)>,
     /// Late flights, sorted.
@@ -117,7 +117,7 @@ async fn late_events(admin: &Admin) -> Vec<String> {
     late
 }
 
-/// The events as each node gives them: the same on all.
+/// Returns the late events, after checking that all nodes have the same ones.
 async fn late_events_of_all(cluster: &LocalCluster, environment: &Environment) -> Vec<String> {
     let mut all = Vec::new();
     for address in cluster.addresses() {
@@ -147,14 +147,14 @@ async fn every_flight_is_counted_once_under_the_version_in_force_at_its_index() 
     assert_eq!(sender.lines.len(), 2000);
 
     let mut flights = sender.send(0..1000).await;
-    // The switch comes somewhere among the next ones.
+    // The switch happens at some point during the next range.
     let line = CommandLine::of(&cluster);
     let (say, upgraded) = oneshot::channel();
     environment.spawn_worker("upgrade", async move { say.send(upgrade(&line)).unwrap() });
     flights.extend(sender.send(1000..1400).await);
     let switch = upgraded.await.unwrap();
 
-    // The leader dies while the next ones are on their way.
+    // The leader is killed while the next range is in flight.
     let leader = cluster.leader().await.unwrap();
     let sending = sender.send(1400..1900);
     let killing = async {

@@ -9,7 +9,7 @@ use crate::binary::{CommandLine, app, program, run};
 use crate::releases::V0_2_0;
 use crate::served::{Served, json_of};
 
-/// The fixtures of one release, with their archives unpacked.
+/// The fixtures of one release, with their archives extracted.
 struct Fixtures {
     committed: PathBuf,
     unpacked: tempfile::TempDir,

@@ -1,5 +1,5 @@
-//! Nodes that are killed again and again while commands come, with a log that is purged behind them: some come back by the
-//! log, some by a snapshot, and nothing that was acknowledged is lost or applied twice.
+//! Kills nodes repeatedly under load while the log is purged. Some nodes catch up from the log and some from a
+//! snapshot. No acknowledged command may be lost or applied twice.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use crate::binary::{CommandLine, program};
 
-/// How often the file of 2,000 flights is sent.
+/// Number of times that the file of 2,000 flights is sent.
 const ROUNDS: usize = 60;
-/// Each node in turn is killed so often.
+/// Number of times that each node is killed.
 const KILLS: usize = 2;
-/// Little of the log is kept, so that a node that was away for a moment needs a snapshot.
+/// Flags that retain very little of the log, so that a node needs a snapshot after a short outage.
 const FLAGS: [&str; 4] = ["--snapshot-log-bytes", "60000", "--log-keep-entries", "10"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -35,7 +35,7 @@ async fn whatever_is_killed_whenever_no_flight_is_lost_or_counted_twice() {
         .spawn()
         .unwrap();
     for number in (0..3).cycle().take(3 * KILLS) {
-        // Far enough that what the node lacks is purged before it is back: purging goes by 64 entries.
+        // Wait until the entries that the node lacks have been purged. The log is purged in steps of 64 entries.
         let before = committed(&cluster).await;
         cluster.kill(number).unwrap();
         let others = environment::timeout(&environment, Duration::from_secs(60), async {
@@ -63,7 +63,7 @@ async fn whatever_is_killed_whenever_no_flight_is_lost_or_counted_twice() {
     for address in cluster.addresses() {
         line.ok(&["verify", "--at", &address]);
     }
-    // A snapshot that was installed is a state of a later generation.
+    // Installing a snapshot creates a state directory with a later generation number.
     let installed = |data: std::path::PathBuf| {
         let names = std::fs::read_dir(data).unwrap();
         names
@@ -74,7 +74,7 @@ async fn whatever_is_killed_whenever_no_flight_is_lost_or_counted_twice() {
     cluster.stop().await;
 }
 
-/// The furthest that any node that answers knows the log to be committed.
+/// Returns the highest commit index that any responding node reports.
 async fn committed(cluster: &LocalCluster) -> u64 {
     let statuses = cluster.statuses().await;
     statuses

@@ -1,4 +1,4 @@
-//! A client that opens accounts of the ledger, one after the other, while a test changes the cluster.
+//! A client that opens ledger accounts one after another while a test changes the cluster.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 use tokio::sync::{oneshot, watch};
 
-/// Leaves the processors to the tests beside it.
+/// Pause between commands, which leaves CPU time for concurrent tests.
 const PACE: Duration = Duration::from_millis(5);
 
 pub struct Load {
@@ -32,7 +32,7 @@ impl Load {
         Load { sent, ended }
     }
 
-    /// Waits until some more commands were acknowledged.
+    /// Waits until 20 more commands have been acknowledged.
     pub async fn goes_on(&self) {
         let (mut sent, before) = (self.sent.clone(), *self.sent.borrow());
         sent.wait_for(|sent| *sent >= before + 20)
@@ -40,7 +40,7 @@ impl Load {
             .expect("no request fails");
     }
 
-    /// How many commands were acknowledged.
+    /// Stops the client, and returns the number of acknowledged commands.
     pub async fn end(self) -> u64 {
         drop(self.sent);
         self.ended.await.expect("no request fails")

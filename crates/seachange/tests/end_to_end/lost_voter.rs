@@ -1,4 +1,4 @@
-//! Applications are changed while a voter is lost.
+//! Installing an application while a voter is down.
 
 use crate::binary::{CommandLine, app, cluster};
 
@@ -15,7 +15,7 @@ async fn what_is_installed_without_a_voter_runs_there_once_it_is_back() {
         "open",
         r#"{"id":"ada","owner":"Ada Lovelace","balance":5}"#,
     ]);
-    // There is nothing left that it could go on without.
+    // The change has completed, so there is no voter left to exclude.
     let change = installed
         .lines()
         .find_map(|line| line.trim().split("  planned").next()?.parse::<u64>().ok());

@@ -1,4 +1,4 @@
-//! The real binary, run as its users run it: processes, sockets, disks.
+//! End-to-end tests that run the real binary with real processes, sockets and disks.
 
 mod backup;
 mod bad_data;

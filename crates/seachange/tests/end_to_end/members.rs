@@ -1,4 +1,4 @@
-//! Members are taken out and replaced by the command line.
+//! Removing and replacing members with the CLI.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ async fn a_lost_member_is_taken_out_and_all_is_well_again() {
     cluster.kill(2).unwrap();
     assert!(line.ok(&["status"]).contains("No voter may fail"));
     assert!(line.fails(1, &["members", "drain", "b"]).contains("members_degrade"));
-    // The leader takes it for alive until it has missed some heartbeats.
+    // The leader considers the node alive until it has missed several heartbeats.
     let removed = environment::timeout(&environment, Duration::from_secs(60), async {
         loop {
             let given = line.run(&["members", "remove", "c", "--reason", "its disk is gone"]);
@@ -40,7 +40,7 @@ async fn a_lost_member_is_taken_out_and_all_is_well_again() {
     line.ok(&["status", "--check"]);
     let list = line.ok(&["change", "list"]);
     assert!(list.contains("the voters from 1, 2, 3 to 1, 2"), "{list}");
-    // Nothing waits for it any more.
+    // Changes no longer wait for the removed member.
     line.ok(&["app", "upgrade", "ledger", &app("ledger-2").display().to_string()]);
     cluster.stop().await;
 }
@@ -49,7 +49,7 @@ async fn a_lost_member_is_taken_out_and_all_is_well_again() {
 async fn members_are_looked_at_lead_are_drained_and_end_once_they_are_taken_out() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
-    // Behind the entry that gave the last one its vote.
+    // The installation is committed after the entry that made the last node a voter.
     line.install("ledger-1");
     let outlook = line.ok(&["members", "remove", "c", "--dry-run", "--allow-degraded"]);
     assert!(
@@ -79,7 +79,7 @@ async fn members_are_looked_at_lead_are_drained_and_end_once_they_are_taken_out(
     line.ok(&["members", "drain", "b", "--end"]);
     line.ok(&["members", "demote", "c", "--allow-degraded"]);
     line.ok(&["members", "promote", "c"]);
-    // One whose node does not exist yet, and never will.
+    // Add a member whose node does not exist, and never will.
     let why = line.fails(1, &["members", "set", "a,b,c,d=127.0.0.1:0"]);
     assert!(why.contains("--join-first"), "{why}");
     let added = line.ok(&["members", "add", "d=127.0.0.1:0", "--join-first", "--allow-degraded"]);
@@ -127,7 +127,7 @@ async fn a_cluster_goes_on_from_one_of_three() {
     line.ok(&["recover", "apply", &plan, "--data", &data]);
     let why = line.fails(1, &["recover", "apply", &plan, "--data", &data]);
     assert!(why.contains("plan again"), "{why}");
-    // A new cluster of what the survivor holds, for whoever does not want to force the old one.
+    // Alternatively, a new cluster can be restored from the survivor's data, without forcing the old one.
     let restored = directory.path().join("restored").display().to_string();
     let given = line.ok(&["restore", "--from", &data, "--data", &restored]);
     assert!(

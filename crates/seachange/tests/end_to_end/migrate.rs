@@ -1,4 +1,4 @@
-//! Rows that come from another cluster while it serves.
+//! Migrating rows from another running cluster.
 
 use client::{Http, HttpRequest, Options};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ fn import(line: &CommandLine, ids: impl Iterator<Item = u32>) {
     }
 }
 
-/// The migrations of a cluster, as the API shows them.
+/// Returns a cluster's migrations as reported by the API.
 fn shown(line: &CommandLine) -> Vec<Value> {
     let shown = line.ok(&["migrate", "show", "--json"]);
     shown.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -54,7 +54,7 @@ async fn rows_are_copied_once_and_then_follow_whoever_leads() {
     let id = shown(&here).last().unwrap()["id"].to_string();
     let compare = ["migrate", "compare", &id];
     there.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
-    // As of before the removal, or behind it.
+    // The comparison may be made before or after the removal, and must match either way.
     let alike = here.ok(&compare);
     assert!(alike.ends_with("rows are alike in both clusters."), "{alike}");
 
@@ -110,7 +110,7 @@ async fn programs_change_rows_and_a_row_that_cannot_be_taken_holds_up_the_next()
     assert!(why.contains("r0003") && why.contains("no room"), "{why}");
     let id = migration["id"].to_string();
     here.ok(&["migrate", "resume", &id, "--skip"]);
-    // Once all have come, the change has ended.
+    // The change ends once all rows have been copied.
     while shown(&here)[0]["stage"] != "finalized" {
         assert_eq!(shown(&here)[0]["tables"][0]["stuck"], Value::Null);
     }
@@ -174,7 +174,7 @@ async fn collections_of_documents_are_made_where_they_go() {
     let from = &blue.addresses()[0];
     here.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
     let id = shown(&here)[0]["id"].to_string();
-    // No table has to wait for another one.
+    // The tables are migrated independently of each other.
     let covers = client::HttpRequest::put("/v1/collections/covers/documents/emma", r#"{"of":"Emma"}"#);
     http.send(&covers.header("content-type", "application/json"))
         .await
@@ -183,7 +183,7 @@ async fn collections_of_documents_are_made_where_they_go() {
     assert!(alike.contains("rows are alike"), "{alike}");
     assert_eq!(here.ok(&["scan", "documents", "pieces"]).lines().count(), 1);
 
-    // What expires there expires here.
+    // Expiry times are copied to the target.
     let watched = here.ok(&["watch", "documents", "books", "--once", "--json"]);
     assert_eq!(
         watched.matches("\"expires_at_ms\":4102444800000").count(),
@@ -233,7 +233,7 @@ async fn rows_go_out_as_lines_and_come_in_from_files() {
     let all = ["scan", "resources", "resources", "--limit", "3000"];
     assert!(here.ok(&all) == there.ok(&all), "each row is as it was");
 
-    // As a spreadsheet saves it.
+    // A CSV file as a spreadsheet saves it.
     let table = directory.path().join("rows.csv").display().to_string();
     std::fs::write(&table, "\u{feff}id;kind\r\nx1;box\r\nx2;bag\r\n").unwrap();
     let start = [
@@ -252,7 +252,7 @@ async fn rows_go_out_as_lines_and_come_in_from_files() {
     let row = here.ok(&["get", "resources", "resources", "x2"]);
     assert!(row.contains("bag"), "{row}");
 
-    // Documents that are sent become those of a collection, and are written again only where they differ.
+    // Imported rows become documents of a collection, and are rewritten only if they differ.
     let http = Http::new(environment, Options::new(green.addresses())).unwrap();
     let rules = HttpRequest::put("/v1/collections/books", "{}").header("content-type", "application/json");
     http.send(&rules).await.unwrap();

@@ -1,4 +1,4 @@
-//! What a cluster shows of itself: measures and the documents that name them, the way of a command, the slow node.
+//! Observability: metrics and the documentation that refers to them, command traces, and `doctor`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use crate::binary::{CommandLine, cluster, run};
 
-/// Long enough for a machine that does much else; nothing waits for all of it.
+/// A generous timeout for a busy machine. Tests normally finish much sooner.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Kind and help of every family, by name.
+/// The type and help text of every metric family, by name.
 type Families = BTreeMap<String, (String, String)>;
 
 fn document(name: &str) -> String {
@@ -40,7 +40,7 @@ fn families_of_page(page: &str) -> Families {
     families
 }
 
-/// The rows of the guide's tables that describe a measure: its name, its kind, what it is.
+/// Parses the metric tables of the reference page into names, types and descriptions.
 fn families_of_guide(guide: &str) -> Families {
     let rows = guide.lines().filter_map(|line| {
         let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
@@ -55,7 +55,7 @@ fn is_measure(word: &str) -> bool {
     word.starts_with("seachange_") || word.starts_with("process_")
 }
 
-/// The measures that a text names, histograms by the name of their family.
+/// Returns the metrics that a text mentions. Histogram buckets are mapped to their family's name.
 fn named(text: &str) -> BTreeSet<String> {
     let letter = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let words = text.split(|c| !letter(c)).filter(|word| is_measure(word));
@@ -104,7 +104,7 @@ async fn every_measure_is_in_the_guide_and_what_documents_name_is_measured() {
     cluster.stop().await;
 }
 
-/// What links lead to in a page.
+/// Returns the anchors of a Markdown page's headings.
 fn anchors(page: &str) -> BTreeSet<String> {
     let headings = page.lines().filter_map(|line| {
         line.trim_start_matches('#')
@@ -154,7 +154,7 @@ fn signal(pid: u32, signal: &str) {
     assert_eq!(sent.code, 0, "{sent:?}");
 }
 
-/// The cause that `doctor` finds for a node, if any.
+/// Returns the cause and description of the finding that `doctor` reports for a node, if any.
 fn cause(line: &CommandLine, node: u64) -> Option<(String, String)> {
     let given = line.run(&["doctor", "--json", "--between", "0"]);
     let report = json_of(&given.out);

@@ -1,4 +1,4 @@
-//! The life of an application on a cluster of one.
+//! The lifecycle of an application on a single-node cluster.
 
 use std::path::Path;
 use std::process::Command;
@@ -246,7 +246,7 @@ async fn a_node_whose_port_somebody_has_for_a_moment_starts_again_all_the_same()
     cluster.stop().await;
 }
 
-/// What a rehearsal has found quotes rows and replies.
+/// Checks that rehearsal samples, which quote rows and replies, are shown only to principals who may read the data.
 fn only_readers_see_samples(line: &CommandLine, data: &std::path::Path, change: &str) {
     let token = data.with_file_name("admin.token").display().to_string();
     line.ok(&[
@@ -286,7 +286,7 @@ async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
         "{unfit:?}"
     );
 
-    // It takes a fee, and nobody has said that it would.
+    // The new version charges a fee, which was not declared as an expected difference.
     let stuck = while_transferring(&line, || line.fails(1, &asked));
     assert!(
         stuck.contains("commands came out otherwise in its rehearsal")
@@ -312,7 +312,7 @@ async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
     );
     assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 answers");
 
-    // Some of it is said with the plan, and some by the version itself, under conditions.
+    // Some expected differences are given with the plan. Others are declared, with conditions, in the manifest.
     let declaring = with_differences(
         r#"
         [[expected_differences]]
@@ -351,7 +351,7 @@ async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
     cluster.stop().await;
 }
 
-/// Ledger 3 cannot read accounts of version 1 that hold a multiple of 13, and traps on transfers of one.
+/// Ledger 3 cannot read version 1 accounts whose balance is a multiple of 13, and traps on transfers of such an amount.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_fails_is_held_up_whatever_is_expected_and_taken_back_with_its_reason() {
     let (cluster, _environment) = cluster(1).await;
@@ -392,7 +392,7 @@ async fn a_version_that_fails_is_held_up_whatever_is_expected_and_taken_back_wit
     cluster.stop().await;
 }
 
-/// Ledger 2 with what its manifest declares as meant to be otherwise.
+/// Returns a ledger 2 package with the given expected differences appended to its manifest.
 fn with_differences(declared: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let manifest = std::fs::read_to_string(app("ledger-2").join("manifest.toml")).unwrap();
@@ -402,10 +402,10 @@ fn with_differences(declared: &str) -> tempfile::TempDir {
     directory
 }
 
-/// What [`while_transferring`] does not use up, however long a node takes to compile a module.
+/// Balances that [`while_transferring`] cannot exhaust, however long a node takes to compile a module.
 const ENOUGH: [i64; 2] = [1_000_000_000, 200];
 
-/// Sends transfers until that has ended.
+/// Sends transfers until `act` returns.
 fn while_transferring(line: &CommandLine, act: impl FnOnce() -> String + Send) -> String {
     std::thread::scope(|scope| {
         let acting = scope.spawn(act);

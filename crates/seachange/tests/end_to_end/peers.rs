@@ -1,4 +1,4 @@
-//! Whom the peer port takes for a node.
+//! The certificates that the peer port accepts as a node's.
 
 use client::{Http, HttpRequest, Options};
 use environment::Environment;
@@ -17,7 +17,7 @@ async fn is_welcomed(environment: Environment, cluster: &LocalCluster) -> bool {
     stream.write_all(&hello).await.is_ok() && stream.read_exact(&mut answer).await.is_ok() && answer[8] == 2
 }
 
-/// A node with the certificate `own` that cannot start; gives what it says.
+/// Starts a node with the certificate `own`, which must fail. Returns its standard error.
 fn cannot_serve(certificates: &Certificates, own: &str, more: &[&str]) -> String {
     let [ca, own, data] = ["ca.crt", own, "data"].map(|file| certificates.text(file));
     let serve = [
@@ -88,7 +88,7 @@ async fn of_an_organisations_certificates_only_those_that_are_named_are_nodes() 
     assert!(is_welcomed(certificates.environment(Some("node")), &cluster).await);
     assert!(!is_welcomed(certificates.environment(Some("wiki")), &cluster).await);
 
-    // A health check would fail once plaintext is not taken, so it is seen before.
+    // A plaintext health check would fail once TLS is required, so the dry run must report it.
     let line = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     line.ok(&["tls", "require", "--dry-run"]);
     let plain = Http::new(environment::real::environment(), Options::new(cluster.addresses())).unwrap();

@@ -1,4 +1,4 @@
-//! What an operator is told of a plan that cannot be, and of one that nobody can say anything of.
+//! The CLI's reports for plans that are rejected, or whose outcome cannot be determined.
 
 use crate::binary::{CommandLine, app, cluster};
 
@@ -62,7 +62,7 @@ async fn without_a_majority_a_dry_run_says_that_it_cannot_tell() {
     let foretell = [&install[..], &["--dry-run"]].concat();
     let mut given = line.run(&foretell);
     while given.code == 5 {
-        // The leader was heard by the other a moment ago, and may still answer.
+        // The leader heard from the follower a moment ago, so it may still respond.
         given = line.run(&foretell);
     }
     assert_eq!(given.code, 3, "{given:?}");

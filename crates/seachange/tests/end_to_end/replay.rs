@@ -1,4 +1,4 @@
-//! The log of a node that was stopped, applied again by the real binary with the real modules.
+//! `seachange replay` on a node's log, with the real binary and real modules.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ fn of<'a>(objects: &'a [Value], what: &str) -> Vec<&'a Value> {
     objects.iter().filter(|object| object["what"] == what).collect()
 }
 
-/// Every file under a directory, and what it holds.
+/// Returns the contents of every file under a directory, by path.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(directory).unwrap() {
@@ -34,7 +34,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Copies a directory, but for the lock, as an operator would.
+/// Copies a data directory without its lock file, as an operator would.
 fn copy(from: &Path, to: &Path) {
     for (path, bytes) in files(from) {
         let name = path.strip_prefix(from).unwrap();
@@ -70,7 +70,7 @@ impl Replays<'_> {
     }
 }
 
-/// Two accounts, a transfer under version 1, one under version 2, and one after the way back.
+/// Opens two accounts, and sends one transfer under version 1, one under version 2, and one after the revert.
 fn live(line: &CommandLine) {
     line.install("ledger-1");
     for (id, owner, balance) in [("ada", "Ada Lovelace", 1050), ("alan", "Alan Turing", 200)] {
@@ -140,7 +140,7 @@ async fn a_copied_node_is_replayed_proven_and_shown_as_of_any_entry() {
         ]
     );
 
-    // As of the upgrade, and one entry before its first command.
+    // Show the state at the upgrade, which is one entry before its first command.
     let upgraded = switches[1]["index"].to_string();
     let then = replays.json(&["--at-index", &upgraded, "--table", "ledger/accounts"]);
     let rows: Vec<_> = of(&then, "row").iter().map(|row| row["row"].clone()).collect();
@@ -162,7 +162,7 @@ async fn a_copied_node_is_replayed_proven_and_shown_as_of_any_entry() {
     assert!(one.out.contains("ada\t") && !one.out.contains("alan\t"), "{one:?}");
     assert!(one.err.contains("more rows"), "{one:?}");
 
-    // What does not stand in it, or may not be asked for.
+    // Entries outside the log, and invalid combinations of flags.
     let behind = (end["index"].as_u64().unwrap() + 1000).to_string();
     assert!(
         replays
@@ -205,7 +205,7 @@ async fn another_version_is_tried_on_the_commands_that_were() {
     assert_eq!(answers[0]["would_be"]["reply"]["last"], "Turing");
     assert_eq!(of(&compared, "compared")[0]["answers_different"], 4);
 
-    // Both accounts are open, and no transfer was made.
+    // At this index, both accounts are open and no transfer has been made.
     let at = answers[0]["index"].to_string();
     let compared = replays.json(&["--at-index", &at, "--use", &package, "--diff"]);
     let answers = of(&compared, "answer_differs");
@@ -239,7 +239,7 @@ async fn another_version_is_tried_on_the_commands_that_were() {
         "{warned:?}"
     );
     let upgraded = of(&all, "first_command")[1]["index"].to_string();
-    // What if it had been taken back there? Version 2 is at hand, and brings its rows down.
+    // Simulate a revert at that entry. Version 2 is available to convert its rows back to the old shape.
     let back = replays.json(&["--at-index", &upgraded, "--use", &old, "--diff"]);
     let refused: Vec<_> = of(&back, "upgrade_refused")
         .iter()
@@ -252,7 +252,8 @@ async fn another_version_is_tried_on_the_commands_that_were() {
     cluster.stop().await;
 }
 
-/// Ledger 3 traps on an account of version 1 that holds a multiple of 13: 988 at the end, which it would never have held.
+/// Ledger 3 traps on a version 1 account whose balance is a multiple of 13. The original run ends with 988, which never
+/// occurs under ledger 3.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_the_version_tried_cannot_read_is_a_difference() {
     let (cluster, line, place) = stopped_after(|line| {
@@ -327,7 +328,7 @@ async fn what_was_recorded_is_run_under_another_version_without_a_cluster() {
     let transfer = transfer.last().unwrap();
     assert_eq!(transfer["would_be"]["reply"], json!({"from": 999, "to": 250, "fee": 1}));
     assert_eq!(of(&differences, "events_differ").len(), 1);
-    // The same version once its manifest says what is meant to be otherwise, and how its events become those of before.
+    // Test the same version with a manifest that declares the expected differences and a downcast for its events.
     let meant = elsewhere.path().join("meant");
     std::fs::create_dir(&meant).unwrap();
     std::fs::copy(app("ledger-2").join("ledger.wasm"), meant.join("ledger.wasm")).unwrap();
@@ -367,7 +368,7 @@ async fn a_removed_application_says_so_and_replay_shows_its_end() {
     let (cluster, line, place) = stopped_after(|line| {
         line.install("ledger-1");
         let rows = tempfile::NamedTempFile::new().unwrap();
-        // More than a purge deletes in one entry.
+        // There are more rows than a purge deletes in one entry.
         let account = |id| json!({"id": format!("a{id}"), "owner": "Ada Lovelace", "balance": 1}).to_string() + "\n";
         std::fs::write(rows.path(), (0..1001).map(account).collect::<String>()).unwrap();
         line.ok(&["send", "ledger", "open", "--file", &rows.path().display().to_string()]);
@@ -434,7 +435,7 @@ async fn a_removed_application_says_so_and_replay_shows_its_end() {
     cluster.stop().await;
 }
 
-/// What lies in the directory for temporary files.
+/// Returns the number of entries in a directory.
 fn scraps(directory: &Path) -> usize {
     std::fs::read_dir(directory).unwrap().count()
 }
@@ -482,7 +483,7 @@ async fn a_follower_that_runs_is_copied_replayed_and_proven_equal() {
     );
     assert_eq!(scraps(&scratch), 0, "the copy was removed");
 
-    // A copy that is kept is replayed without the node, and nobody serves from it.
+    // A retained copy can be replayed without the node, but cannot be used to serve.
     let keep = kept.display().to_string();
     let text = replay(&["--from", &url, "--keep", &keep]);
     assert!(text.code == 0 && text.out.contains("kept in"), "{text:?}");
@@ -531,7 +532,7 @@ async fn a_follower_that_runs_is_copied_replayed_and_proven_equal() {
     let told = String::from_utf8_lossy(&served.stderr).into_owned();
     assert!(!served.status.success() && told.contains("nobody may serve"), "{told}");
 
-    // Nobody answers there any more.
+    // The node is no longer running.
     let gone = replay(&["--from", &url, "--json"]);
     assert!(gone.code == 3 && gone.err.contains("Name the HTTP address"), "{gone:?}");
     assert_eq!(scraps(&scratch), 0, "nothing is left of what came to no end");

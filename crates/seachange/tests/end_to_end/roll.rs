@@ -1,4 +1,4 @@
-//! A cluster restarted node by node, by the command line.
+//! Rolling restarts with `seachange roll`.
 
 use serde_json::Value;
 
@@ -14,13 +14,13 @@ async fn it_asks_for_one_node_after_the_other_and_the_leader_last() {
     for _ in 0..3 {
         let said: Value = roll.json();
         assert_eq!(said["waiting"], true, "{said}");
-        // Everybody sees how far it is.
+        // The progress is visible in `status`.
         let status: Value = serde_json::from_str(&line.ok(&["status", "--json"])).unwrap();
         let done = status["roll"]["done"].as_array().unwrap().len();
         assert_eq!(done, [0, 1, 3][order.len()], "{status}");
         let name = said["name"].as_str().unwrap().to_owned();
         let number = cluster.nodes().iter().position(|node| node.name() == name).unwrap();
-        // A node that crashes and restarts has not run the restart command, so it is still asked for.
+        // A node that crashes and restarts has not run the restart command, so `roll` still prompts for it.
         if order.len() == 1 {
             cluster.kill(leader).unwrap();
             cluster.restart(leader).await.unwrap();

@@ -1,4 +1,4 @@
-//! Keys, tokens and payloads are where they were put, and in nothing that a node writes or shows.
+//! Keys, tokens and payloads must not appear in any log, error or diagnostic output of a node.
 
 use client::{Http, HttpRequest, Options};
 use serde_json::json;
@@ -6,10 +6,10 @@ use serde_json::json;
 use crate::binary::CommandLine;
 use crate::signed::{Certificates, Signed};
 
-/// A word that stands in a payload.
+/// A marker string that is placed in a payload.
 const PLANTED: &str = "planted-7f3a9c";
 
-/// Asks for something that goes wrong, and gives what is said of it.
+/// Sends a request that must fail, and returns the error message.
 async fn refused(http: &Http, request: HttpRequest) -> String {
     http.send(&request).await.unwrap_err().to_string()
 }
@@ -17,7 +17,7 @@ async fn refused(http: &Http, request: HttpRequest) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_secret_stands_in_no_output() {
     let certificates = Certificates::new();
-    // All that the project's own code would say, of every command.
+    // Enable the most verbose logging of Seachange's own code, and trace every command.
     let log = "debug,node=trace,edge=trace,machine=trace,credentials=trace,store=trace,host=trace,rustls=trace";
     let says_all = ["--log", log, "--slow-command-ms", "1", "--trace-one-in", "1"];
     let cluster = certificates.cluster(1, &says_all).await;
@@ -37,7 +37,7 @@ async fn what_is_secret_stands_in_no_output() {
         let request = request.header("authorization", format!("Bearer {token}"));
         request.header("content-type", "application/json")
     };
-    // Cut short, of nobody, in the wrong place, and with what cannot be read.
+    // Requests with a truncated token, an unknown token, an unknown target, and an invalid body.
     let cut = &token[..token.len() - 1];
     let open = "/v1/apps/ledger/commands/open";
     for request in [

@@ -1,4 +1,4 @@
-//! Certificates, tokens and roles as their users have them.
+//! Certificates, tokens and roles, as users work with them.
 
 use client::{Client, Http, HttpRequest, Options};
 use machine::codec::Codec;
@@ -17,7 +17,7 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
     let mut cluster = certificates.cluster(3, &[]).await;
     let ca = certificates.path("ca.crt");
     let nobody = Signed::new(&cluster, &[("--ca", &ca)]);
-    // The first administrator is whoever reads a member's data directory.
+    // Any user who can read a member's data directory can create the first administrator.
     let admin = certificates.administrator(&cluster, 0, "admin");
     let data = cluster.nodes()[0].data().display().to_string();
     let at = cluster.nodes()[0].http().to_owned();
@@ -64,7 +64,7 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
     bob.ok(&["scan", "ledger", "accounts"]);
     let tokens: serde_json::Value = serde_json::from_str(&admin.ok(&["token", "list", "--json"])).unwrap();
     let id = tokens["tokens"][1]["id"].as_str().unwrap();
-    // Whoever leads next knows the same.
+    // The next leader accepts the same credentials.
     cluster.kill(0).unwrap();
     bob.ok(&["send", "ledger", "open", &ADA.replace("ada", "bob")]);
     cluster.restart(0).await.unwrap();
@@ -87,7 +87,7 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
         assert!(audit.contains(told), "{told}: {audit}");
     }
     ada.fails(&["audit"], "permission_denied");
-    // Secrets are where they were put, and nowhere else.
+    // The token must not appear in any node's log.
     for node in cluster.nodes() {
         let log = std::fs::read_to_string(node.log_path()).unwrap();
         assert!(!log.contains(token.rsplit('-').next().unwrap()), "{log}");
@@ -118,7 +118,7 @@ async fn the_dry_run_lists_every_missing_right_and_refused_frames_stay_out_of_th
     }
     admin.ok(&["access", "require"]);
     let answers = futures::future::join_all(["transfer", "open", "transfer", "transfer", "open"].map(send)).await;
-    // What has reached the log has a reply, whatever came of it.
+    // A command that reached the log has a reply, whatever its outcome.
     let reached = answers.into_iter().map(|answer| match answer {
         Err(client::Error::Problem(problem)) if problem.code == client::wire::Code::PermissionDenied => false,
         other => other.unwrap().index > 0,
@@ -153,7 +153,7 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
     line.ok(&["status", "--at", &https]);
     line.ok(&["tls", "trust", &other.text("ca.crt"), "--finalize"]);
     eve.ok(&["status"]);
-    // The nodes' own certificates are of the first authority.
+    // The nodes' own certificates are issued by the first CA.
     let texts = [&certificates, &other].map(|of| std::fs::read_to_string(of.path("ca.crt")).unwrap());
     std::fs::write(certificates.path("both.crt"), texts.concat()).unwrap();
     let (old, both) = (certificates.text("ca.crt"), certificates.text("both.crt"));
@@ -204,7 +204,7 @@ async fn a_cluster_gets_its_certificates_node_by_node_and_no_request_fails() {
         cluster.restart(number).await.unwrap();
         plain.goes_on().await;
     }
-    // Those that speak TLS and those that do not are served side by side.
+    // TLS and plaintext clients are served at the same time.
     let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
     let line = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     line.fails(&["tls", "require", "--dry-run"], "127.0.0.1 speaks plaintext");
@@ -275,7 +275,7 @@ async fn an_identity_provider_says_who_asks_a_context_where_and_lost_keys_are_ma
     );
     assert_eq!(line(&["context", "use", "sea"]).code, 0);
     assert!(line(&["access", "show"]).out.contains("eve@id.example"));
-    // Its token is for no other cluster.
+    // The context's token is not sent to an explicitly given address.
     let elsewhere = line(&["access", "show", "--at", &cluster.addresses()[0]]);
     assert!(elsewhere.err.contains("unauthenticated"), "{elsewhere:?}");
     assert_eq!(line(&["status", "--context", "no-such"]).code, 2);
@@ -318,7 +318,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
     let from = blue.addresses().join(",");
     here.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
     here.ok(&["migrate", "switch", "--from", &from]);
-    // Whoever still comes to the old one is known behind it, and has no more rights than before.
+    // A client of the old cluster is authenticated by the new one, and has the same permissions as before.
     for (cluster, id) in [(&blue, "old"), (&green, "new")] {
         assert!(bob(cluster).ok(&read).contains("Ada"));
         bob(cluster).fails(&["send", "ledger", "open", ADA], "permission_denied");
@@ -343,7 +343,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
     assert!(ada(&blue).ok(&[&read[..], &["--at", &at]].concat()).contains("Ada"));
     bob(&blue).fails(&["send", "ledger", "open", ADA, "--at", &at], "permission_denied");
     Signed::new(&blue, &[("--ca", ca.as_ref())]).fails(&[&read[..], &["--at", &at]].concat(), "unauthenticated");
-    // Nobody is taken for another one by saying so, nor for the gateway.
+    // A client cannot impersonate another principal, or the gateway, by merely claiming to be it.
     let claims = Asker {
         caller: Some(Caller::named("blue")),
         from: String::new(),
@@ -367,7 +367,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
         .iter()
         .find(|token| token["principal"] == "bob");
     here.ok(&["token", "revoke", bobs.unwrap()["id"].as_str().unwrap()]);
-    // Of both administrators this one is known to both clusters.
+    // Only blue's administrator is known to both clusters.
     let blues = certificates.path("blue");
     Signed::new(
         &green,

@@ -1,4 +1,5 @@
-//! Files of commands: whatever ends a run, the next goes on where it stopped, and no command is left out or applied twice.
+//! `seachange send --file`: however a run ends, the next one resumes where it stopped, and no command is skipped or
+//! applied twice.
 
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, Given, cluster, program, run};
 
-/// Accounts in the file. Opening one twice is refused.
+/// Number of accounts in the file. Opening an account twice is refused.
 const ACCOUNTS: usize = 30_000;
 
 fn file_of(bytes: &[u8]) -> tempfile::NamedTempFile {
@@ -34,7 +35,7 @@ fn sending(cluster: &LocalCluster, file: &tempfile::NamedTempFile, flags: &[Stri
     command
 }
 
-/// Waits until the node has taken so many entries more, or the command has ended.
+/// Waits until `entries` more entries are committed, or the command has exited.
 async fn until_busy(cluster: &LocalCluster, environment: &Environment, child: &mut Child, entries: u64) {
     let committed = || async {
         let statuses = cluster.statuses().await;
@@ -54,7 +55,7 @@ async fn until_busy(cluster: &LocalCluster, environment: &Environment, child: &m
     assert!(busy.await.is_ok(), "nothing is sent");
 }
 
-/// How a run ended, and the flags with which the next one goes on.
+/// The result of a run, and the flags with which the next run resumes.
 struct Ended {
     given: Given,
     summary: Value,
@@ -158,7 +159,7 @@ async fn large_commands_wait_for_each_other_instead_of_running_out_of_time() {
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
     let owner = "x".repeat(1_000_000);
-    // Refused each, for its owner: what is looked at is that each is answered.
+    // Each command is refused because of its owner. The test only checks that each one gets a reply.
     let lines = (0..300).map(|n| json!({"id": format!("a-{n}"), "owner": owner, "balance": 1}).to_string());
     let file = file_of(lines.collect::<Vec<_>>().join("\n").as_bytes());
     let sent = ended(run(sending(&cluster, &file, &[]).args(["--timeout", "10s"])));
@@ -204,7 +205,7 @@ async fn files_are_read_as_people_have_them() {
     }
     let counted: Value = serde_json::from_str(&line.ok(&["get", "flights", "airports", "DTW"])).unwrap();
     assert_eq!(counted, json!({"flights": 3, "delay_minutes": 198}));
-    // Refused whole, before the first command.
+    // An invalid file is rejected as a whole, before the first command is sent.
     let mut latin = flights("ABC")[0].clone();
     latin.extend_from_slice(b"2001,1,1,M\xfc,LAS\n");
     let file = file_of(&latin);

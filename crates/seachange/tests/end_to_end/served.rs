@@ -1,4 +1,4 @@
-//! One node over a data directory that a test keeps.
+//! A single node process on a data directory that the test manages.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -12,10 +12,10 @@ pub fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-/// A node over a data directory of its own, ended with the test.
+/// A node process that is killed on drop.
 pub struct Served {
     process: Child,
-    /// What it said once it served.
+    /// The JSON line that the node printed when it became ready.
     pub ready: Value,
 }
 
@@ -50,14 +50,14 @@ impl Served {
         self.ready["http"].as_str().unwrap()
     }
 
-    /// Runs a command on it that must succeed.
+    /// Runs a CLI command against the node. The command must succeed.
     pub fn run(&self, arguments: &[&str]) -> String {
         let given = run(Command::new(program()).args(arguments).env("SEACHANGE_AT", self.http()));
         assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
         given.out
     }
 
-    /// Ends it as its operator would.
+    /// Stops the node gracefully.
     pub fn stop(mut self) {
         drop(self.process.stdin.take());
         assert!(self.process.wait().unwrap().success());

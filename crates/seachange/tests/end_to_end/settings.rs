@@ -1,4 +1,4 @@
-//! What is set for the cluster as a whole counts on every node, and after a restart.
+//! Cluster-wide settings apply on every node, and survive a restart.
 
 use crate::binary::{CommandLine, cluster};
 

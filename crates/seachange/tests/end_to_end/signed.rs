@@ -1,4 +1,4 @@
-//! Certificates and tokens for the tests, and command lines that show them.
+//! Test certificates and tokens, and CLI wrappers that authenticate with them.
 
 use std::path::{Path, PathBuf};
 
@@ -8,11 +8,12 @@ use seachange::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, Given, program, run, start_cluster};
 
-/// Certificates of an authority, in a directory of their own.
+/// A CA and its certificates, in a temporary directory.
 pub struct Certificates(tempfile::TempDir);
 
 impl Certificates {
-    /// An authority, a certificate that is good for every node of a local cluster, a gateway's, and ada's.
+    /// Creates a CA, one certificate for all nodes of a local cluster, a gateway certificate, and a client certificate
+    /// for ada.
     pub fn new() -> Certificates {
         let certificates = Certificates(tempfile::tempdir().unwrap());
         certificates.make(&["create-ca"]);
@@ -47,21 +48,21 @@ impl Certificates {
         vec!["--ca".into(), ca, "--certificate".into(), certificate]
     }
 
-    /// Writes a file beside them.
+    /// Writes a file into the certificates' directory, and returns its path.
     pub fn file(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path(name);
         std::fs::write(&path, text).unwrap();
         path
     }
 
-    /// A cluster whose nodes have them.
+    /// Starts a cluster whose nodes use these certificates.
     pub async fn cluster(&self, nodes: usize, more: &[&str]) -> LocalCluster {
         let flags = self.flags();
         let flags: Vec<&str> = flags.iter().map(String::as_str).chain(more.iter().copied()).collect();
         start_cluster(program(), nodes, &flags, &self.environment(None)).await
     }
 
-    /// Makes the first administrator of a cluster, with the data directory of one of its nodes.
+    /// Creates the first administrator of a cluster, using the data directory of one of its nodes.
     pub fn administrator(&self, cluster: &LocalCluster, node: usize, name: &str) -> Signed {
         let ca = self.path("ca.crt");
         let (data, at) = (
@@ -73,12 +74,12 @@ impl Certificates {
         Signed::new(cluster, &[("--ca", &ca), ("--token-file", &self.file(name, &token))])
     }
 
-    /// The environment of somebody who trusts the authority.
+    /// Returns a client environment that trusts the CA, and presents the certificate `name` if one is given.
     pub fn environment(&self, name: Option<&str>) -> Environment {
         self.trusting("ca.crt", name)
     }
 
-    /// The same for the authorities in another file.
+    /// Like `environment`, but trusts the CAs in the file `authorities`.
     pub fn trusting(&self, authorities: &str, name: Option<&str>) -> Environment {
         let environment = environment::real::environment();
         let mut files = name.map_or_else(Files::default, |name| Files::in_directory(self.0.path(), name));
@@ -88,7 +89,7 @@ impl Certificates {
     }
 }
 
-/// A command line that says who it is.
+/// A CLI wrapper that passes credentials with every command.
 pub struct Signed {
     pub line: CommandLine,
     flags: Vec<String>,
@@ -105,7 +106,7 @@ impl Signed {
         }
     }
 
-    /// The flags by which it says so.
+    /// Returns the credential flags.
     pub fn flags(&self) -> Vec<&str> {
         self.flags.iter().map(String::as_str).collect()
     }

@@ -1,4 +1,4 @@
-//! Another cluster takes over while clients send, and hands back.
+//! Takeovers between clusters, and their reverts, under client load.
 
 mod collections;
 
@@ -18,7 +18,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(5);
 const BALANCE: u64 = 1_000_000;
 const TRANSFER: &str = r#"{"from":"ada","to":"alan","amount":1}"#;
 
-/// Clients that transfer 1 again and again, and count.
+/// Clients that repeatedly transfer an amount of 1, and count the acknowledgements.
 #[derive(Clone, Default)]
 struct Load {
     done: Arc<AtomicU64>,
@@ -42,7 +42,8 @@ impl Load {
         load
     }
 
-    /// Those alone that have sessions: whatever dies, none of their transfers is in doubt.
+    /// Starts only clients of the binary protocol. They use sessions, so no transfer has an unknown outcome, even if a
+    /// node is killed.
     fn over_frames(addresses: &[String], environment: &Environment) -> Load {
         let load = Load::default();
         for _ in 0..8 {
@@ -69,7 +70,7 @@ impl Load {
         });
     }
 
-    /// Stops, and gives how many transfers were acknowledged; none may have failed.
+    /// Stops the clients, checks that no transfer failed, and returns the number of acknowledged transfers.
     async fn stop(&self, environment: &Environment) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         while self.running.load(Ordering::Relaxed) > 0 {
@@ -86,7 +87,7 @@ impl Load {
         }
     }
 
-    /// Waits until so many more were answered.
+    /// Waits until `count` more transfers have been acknowledged.
     async fn more(&self, count: u64, environment: &Environment) {
         let until = self.done.load(Ordering::Relaxed) + count;
         while self.done.load(Ordering::Relaxed) < until {
@@ -95,7 +96,7 @@ impl Load {
     }
 }
 
-/// Accounts between which 1 is transferred.
+/// Opens the two accounts that the transfers use.
 fn open_accounts(line: &CommandLine) {
     for id in ["ada", "alan"] {
         let open = json!({"id": id, "owner": id, "balance": BALANCE}).to_string();
@@ -103,7 +104,7 @@ fn open_accounts(line: &CommandLine) {
     }
 }
 
-/// Two clusters of so many nodes that run the ledger. The first has accounts.
+/// Starts two clusters of the given sizes with the ledger installed. Only the first has accounts.
 async fn ledgers(blue: usize, green: usize) -> (LocalCluster, LocalCluster, Environment) {
     let (blue, environment) = cluster(blue).await;
     let (green, _) = cluster(green).await;
@@ -127,7 +128,7 @@ async fn no_request_fails_while_another_cluster_takes_over_and_hands_back() {
     let unready = here.fails(1, &["migrate", "switch", "--from", &from]);
     assert!(unready.contains("ledger.accounts"), "{unready}");
     let load = Load::start(&blue.addresses(), &environment);
-    // Some know no address but that of a gateway.
+    // Some clients know only the address of a gateway.
     let both = format!("{from},{}", green.addresses().join(","));
     let mut gateway = here.follow(&["gateway", "--to", &both, "--http", "127.0.0.1:0"]);
     let address = gateway.line().trim().rsplit(' ').next().unwrap().to_owned();
@@ -162,7 +163,7 @@ async fn whoever_dies_while_a_cluster_takes_over_one_of_them_serves() {
     let follow = ["migrate", "start", "--from", &from, "--app", "ledger", "--follow"];
     CommandLine::of(&other).ok(&follow);
     let load = Load::over_frames(&one.addresses(), &environment);
-    // Who serves, and who is to.
+    // The serving cluster, and the cluster that takes over next.
     let mut sides = (&mut one, &mut other);
     for (round, delay_ms) in (0..).zip([0, 40, 80, 120, 200, 300]) {
         load.more(50, &environment).await;
@@ -175,7 +176,7 @@ async fn whoever_dies_while_a_cluster_takes_over_one_of_them_serves() {
         killed.kill(leader).unwrap();
         load.more(50, &environment).await;
         killed.restart(leader).await.unwrap();
-        // Given up or not, clients have gone on.
+        // Clients have continued, whether or not the takeover was aborted.
         if switch.ended().code == 0 {
             sides = (sides.1, sides.0);
         }
@@ -184,7 +185,7 @@ async fn whoever_dies_while_a_cluster_takes_over_one_of_them_serves() {
     assert_eq!(balance(&CommandLine::of(sides.0), "alan"), BALANCE + done);
 }
 
-/// Writes a document, or a collection's rules where `path` names one.
+/// Writes a document, or a collection's rules if `path` names a collection.
 async fn put(http: &Http, path: &str, body: Value) -> Result<(), client::Error> {
     let request = HttpRequest::put(format!("/v1/collections/{path}"), body.to_string());
     http.send(&request.header("content-type", "application/json"))
@@ -284,7 +285,7 @@ async fn a_backup_from_before_the_switch_serves_only_once_somebody_says_so() {
         (balance(&line, "alan"), balance(&here, "alan")),
         (BALANCE + 1, BALANCE + 1)
     );
-    // Whoever wrote its rows first, they come.
+    // The rows are copied, regardless of which cluster originally wrote them.
     let from = restored.http();
     let start = [
         "migrate", "start", "--from", from, "--app", "ledger", "--table", "accounts",

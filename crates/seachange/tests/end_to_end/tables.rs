@@ -1,4 +1,4 @@
-//! Tables that are indexed over rows that were there before, and followed.
+//! Table features: indexes over existing rows, moves, blobs and feeds.
 
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ async fn rows_are_found_by_an_index_that_came_over_rows_that_were_there() {
     };
     let owner = index("owner", "\"owner\", \"/balance\"", "");
 
-    // Two rows are alike: the change waits, and it is said which.
+    // Two rows have the same value, so the change is blocked and the error names them.
     let unique = package(2, &(owner.clone() + &index("one", "\"owner\"", "unique = true\n")));
     let upgrade = line.fails(1, &["app", "upgrade", "ledger", &unique.path().display().to_string()]);
     let alike = "unique index one of table accounts: 1 row has the same values as another (\"a3\", like \"a1\")";
@@ -65,7 +65,7 @@ async fn rows_are_found_by_an_index_that_came_over_rows_that_were_there() {
     assert!(shown.contains("owner of accounts (owner, balance)"), "{shown}");
 }
 
-/// A package of an example's module, with a manifest of its own.
+/// Returns a package with an example's module and an edited manifest.
 pub fn package(of: &str, module: &str, edit: impl Fn(String) -> String) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let manifest = std::fs::read_to_string(app(of).join("manifest.toml")).unwrap();
@@ -121,7 +121,7 @@ async fn fields_move_into_a_table_of_their_own_and_back_with_all_that_was_writte
         (&back["revision"], &back["properties"]),
         (&json!(1), &json!({"size": "large"}))
     );
-    // Version 1 does not know when a resource was changed, and leaves that as it is.
+    // Version 1 does not know the field `changed_ms`, and leaves it unchanged.
     let set = r#"{"id":"db","name":"zone","value":"east"}"#;
     line.ok(&["send", "resources", "set", set]);
     line.ok(&["app", "upgrade", "resources", &next, "--no-way-back"]);

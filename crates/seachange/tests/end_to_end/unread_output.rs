@@ -1,4 +1,4 @@
-//! Nodes whose standard error or standard output nobody reads: they serve and stop as ever.
+//! Nodes must serve and stop normally even if their standard error or standard output is not being read.
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::fd::OwnedFd;
@@ -13,10 +13,10 @@ use serde_json::Value;
 
 use crate::binary::{CommandLine, program};
 
-/// Long enough for a machine that does much else; nothing waits for all of it.
+/// A generous timeout for a busy machine. Tests normally finish much sooner.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node that ends with this value.
+/// A node process that is killed on drop.
 struct Node(Child);
 
 impl Drop for Node {
@@ -71,7 +71,7 @@ impl Node {
     }
 }
 
-/// Takes nothing more without blocking.
+/// Fills the socket's buffer, so that any further write blocks.
 fn full(mut writer: UnixStream) -> Stdio {
     writer.set_nonblocking(true).unwrap();
     let error = loop {

@@ -1,5 +1,5 @@
-//! What nodes complain of: an error in a node's log is a finding where no disk has done anything wrong. Without this a
-//! node that damages its own data and then mends it from the others would pass for a sound one.
+//! Collects the errors that nodes log. An error is a violation unless a disk fault was injected. Without this check, a
+//! node that corrupts its data and then repairs it from the other nodes would appear healthy.
 
 use std::cell::RefCell;
 use std::fmt::{self, Write};
@@ -20,12 +20,12 @@ pub const LOG_REVERTED: &str = "follower log is reverted";
 const LOG_REVERTED_TARGET: &str = "openraft::progress::entry::update";
 
 thread_local! {
-    /// Of the run on this thread: a run never leaves its own.
+    /// The errors of the run on this thread. A run always stays on one thread.
     static MADE: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
     static WARNING: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Begins to listen, once for the process, and shows on stderr what `shown` names of the nodes' logs.
+/// Installs the process-wide log subscriber, once. Log lines that match the filter `shown` are also written to stderr.
 pub fn listen(shown: &str) {
     static BEGUN: Once = Once::new();
     BEGUN.call_once(|| {
@@ -39,7 +39,7 @@ pub fn listen(shown: &str) {
     });
 }
 
-/// Seconds of simulated time, as the node has them whose line it is.
+/// A log timestamp in seconds of simulated time, from the clock of the node that logs the line.
 struct Simulated;
 
 impl FormatTime for Simulated {
@@ -49,7 +49,7 @@ impl FormatTime for Simulated {
     }
 }
 
-/// What was complained of on this thread since this was asked last.
+/// Returns the errors logged on this thread since the last call.
 #[must_use]
 pub fn take() -> Vec<String> {
     MADE.take()
@@ -68,7 +68,8 @@ pub fn ignoring(work: impl FnOnce()) {
     MADE.set(before);
 }
 
-/// The Raft crate and the state store have errors of their own, which ours judge.
+/// Selects warnings and errors of Seachange's crates. Errors of the Raft library and the state store are ignored,
+/// because the calling code decides whether they matter.
 fn is_of_interest(metadata: &Metadata<'_>) -> bool {
     let ours = ["node", "store", "edge", "seachange", "host"];
     let crate_name = metadata.target().split("::").next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Checks each promise of durability against the disks at the moment when it is made, without waiting for a crash.
+//! Checks each durability guarantee against the disks at the moment when it is given, without waiting for a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::world::Message;
 /// A Raft configuration: a quorum is a majority of each of these sets.
 pub type Voters = Vec<BTreeSet<NodeId>>;
 
-/// An entry that a node has shown as committed.
+/// An entry that a node has reported as committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Commit {
     /// Its index and term.

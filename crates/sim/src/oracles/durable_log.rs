@@ -21,7 +21,7 @@ const TAG_PURGE: u8 = 3;
 /// The log and the vote that a node would find after a power loss now.
 #[derive(Default)]
 pub struct DurableLog {
-    /// The disk's epoch, version of names and number of syncs at the last refresh.
+    /// The disk's epoch, directory version and sync count at the last refresh.
     seen: Option<(u64, u64, u64)>,
     /// Inode numbers by sequence number.
     segments: BTreeMap<u64, u64>,
@@ -49,7 +49,7 @@ struct Cursor {
 }
 
 impl DurableLog {
-    /// Reads what has become durable since the last call.
+    /// Reads the data that has become durable since the last call.
     pub fn refresh(&mut self, disk: &SimDisk) {
         disk.with_durable(|disk| {
             let now = (disk.epoch(), disk.names_version(), disk.syncs());

@@ -1,4 +1,5 @@
-//! The oracles that look at the end, when the cluster is at rest: what clients were told against what is there.
+//! The oracles that run at the end, when the cluster is idle. They compare the responses that clients received with the
+//! final state.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,14 @@ use crate::clients::{ACCOUNTS, BALANCE};
 use crate::fleet::Number;
 use crate::history::{History, Outcome};
 
-/// The sum of all balances, always.
+/// The sum of all balances, which never changes.
 const SUM: i64 = ACCOUNTS as i64 * BALANCE;
 
-/// Every acknowledged command was applied once, every other at most once, and what was not done not at all.
+/// Checks that every acknowledged transfer was applied exactly once, every transfer with an unknown outcome at most
+/// once, and every other transfer never.
 ///
 /// # Errors
-/// The first transfer of which that does not hold.
+/// Reports the first transfer that violates this.
 pub fn check_transfers(history: &History, events: &[Event]) -> Result<(), Finding> {
     let mut found: BTreeMap<String, u64> = BTreeMap::new();
     for event in events {
@@ -48,10 +50,10 @@ pub fn check_transfers(history: &History, events: &[Event]) -> Result<(), Findin
     }
 }
 
-/// Offsets are dense from the first on.
+/// Checks that the offsets are consecutive, beginning at `start`.
 ///
 /// # Errors
-/// Where they are not.
+/// Reports the first gap.
 pub fn check_dense(number: Number, start: Offset, events: &[Event]) -> Result<(), Finding> {
     for (event, expected) in events.iter().zip(start.0..) {
         if event.offset.0 != expected {
@@ -62,11 +64,11 @@ pub fn check_dense(number: Number, start: Offset, events: &[Event]) -> Result<()
     Ok(())
 }
 
-/// What the consumer has read, from the first event on, is what stands in the stream; gives all of it, with what was
+/// Checks that the events that the consumer read match the stream. Returns all events, including those that were
 /// trimmed before `start`.
 ///
 /// # Errors
-/// The first event that it was told otherwise.
+/// Reports the first event that differs.
 pub fn check_consumed(mut read: Vec<Event>, start: Offset, stands: &[Event]) -> Result<Vec<Event>, Finding> {
     let kept = usize::try_from(start.0).unwrap_or(usize::MAX).min(read.len());
     let told = read.split_off(kept);
@@ -78,10 +80,10 @@ pub fn check_consumed(mut read: Vec<Event>, start: Offset, stands: &[Event]) -> 
     Ok(read)
 }
 
-/// Every node has the same stream.
+/// Checks that every node has the same stream.
 ///
 /// # Errors
-/// The first two that differ.
+/// Reports the first two nodes that differ.
 pub fn check_streams(streams: &BTreeMap<Number, (Offset, Vec<Event>)>) -> Result<(), Finding> {
     let Some((first, (begins, expected))) = streams.first_key_value() else {
         return Ok(());
@@ -104,10 +106,10 @@ pub fn check_streams(streams: &BTreeMap<Number, (Offset, Vec<Event>)>) -> Result
     Ok(())
 }
 
-/// Money is neither made nor lost, at any time that a query shows.
+/// Checks that every query saw the same sum of balances.
 ///
 /// # Errors
-/// A sum that is another.
+/// Reports the first sum that differs.
 pub fn check_sums(history: &History) -> Result<(), Finding> {
     match history.sums.iter().find(|(_, sum)| *sum != SUM) {
         Some((at, sum)) => {
@@ -118,13 +120,13 @@ pub fn check_sums(history: &History) -> Result<(), Finding> {
     }
 }
 
-/// Operations of a history that a complaint shows: the last ones, where it shows.
+/// The number of operations that a violation lists. The last ones are listed, because they contain the violation.
 const OPERATIONS_SHOWN: usize = 12;
 
-/// What clients saw of each register can have happened in one order.
+/// Checks that the history of each register is linearizable.
 ///
 /// # Errors
-/// The first register of which that does not hold.
+/// Reports the first register whose history is not.
 pub fn check_registers(history: &History) -> Result<(), Finding> {
     linearizable::check(&history.registers).map_err(|violation| {
         let (all, shown) = (violation.operations.len(), OPERATIONS_SHOWN);
@@ -141,13 +143,13 @@ pub fn check_registers(history: &History) -> Result<(), Finding> {
     })
 }
 
-/// Every change has ended, can be taken back, or says what it waits for.
+/// Checks that every change has ended, is waiting to be finalized or reverted, or reports a blocker.
 ///
 /// # Errors
-/// One that does none of it.
+/// Reports the first change that is stuck without a reason.
 pub fn check_changes(changes: &[ChangeRecord]) -> Result<(), Finding> {
     let stuck = |change: &&ChangeRecord| {
-        // One that is switched waits for the operator's word, unless it was to be finalized by itself.
+        // A switched change waits for the operator, unless it was planned to finalize automatically.
         let waits_for_a_word = change.stage == Stage::Switched && !change.finalize;
         !change.stage.is_final() && !waits_for_a_word && change.blockers.is_empty()
     };

@@ -1,30 +1,30 @@
-//! Whether what clients saw of a register can have happened in one order, each operation at one moment between its call
-//! and its return.
+//! A linearizability checker for registers. It decides whether the observed operations have a total order in which each
+//! takes effect at one instant between its call and its return.
 //!
-//! The search is Wing and Gong's with Lowe's memory of visited states ("Testing for linearizability", 2017), as in
-//! porcupine: without the memory, a few dozen operations of five clients take for ever. Histories are checked key by key,
-//! which is enough, because linearizability is local (Herlihy and Wing, 1990, theorem 1).
+//! It uses Wing and Gong's search with Lowe's cache of visited states ("Testing for linearizability", 2017), as
+//! porcupine does. Without the cache, a few dozen operations of five clients would take too long. Checking each key
+//! separately is sufficient, because linearizability is local (Herlihy and Wing, 1990, theorem 1).
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
-/// What a client asked of the register under one key, and what came of it.
+/// A client's operation on one register, with its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// When it was called, in any unit.
+    /// The time of the call, in any unit.
     pub called: u64,
-    /// When its answer came; none: it never did, and it may yet happen at any later time.
+    /// The time of the response, or `None` if none arrived. In that case, the operation may take effect at any later
+    /// time.
     pub returned: Option<u64>,
-    /// What it did.
     pub action: Action,
 }
 
-/// What an operation did.
+/// The kind and value of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Set the value.
+    /// A write of the value.
     Write(String),
-    /// Saw the value; none: nothing was there.
+    /// A read that returned the value, or `None` if the register was empty.
     Read(Option<String>),
 }
 
@@ -42,19 +42,19 @@ impl fmt::Display for Operation {
     }
 }
 
-/// No order explains what was seen.
+/// A history that is not linearizable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The key.
+    /// The register's key.
     pub key: String,
-    /// The longest prefix in time for which there is an order is shorter than this many operations.
+    /// The shortest prefix of the history, by time, that is not linearizable.
     pub operations: Vec<Operation>,
 }
 
-/// Checks every key's history by itself.
+/// Checks the history of each key separately.
 ///
 /// # Errors
-/// The first key whose history has no order.
+/// Returns the first history that is not linearizable.
 pub fn check(histories: &BTreeMap<String, Vec<Operation>>) -> Result<(), Violation> {
     for (key, operations) in histories {
         if !is_linearizable(operations) {
@@ -67,7 +67,7 @@ pub fn check(histories: &BTreeMap<String, Vec<Operation>>) -> Result<(), Violati
     Ok(())
 }
 
-/// The shortest prefix in time that has no order: the last of its operations is where it shows.
+/// Returns the shortest prefix, by time, that is not linearizable. The last operation to return reveals the violation.
 fn shortest(operations: &[Operation]) -> Vec<Operation> {
     let mut ends: Vec<u64> = operations.iter().filter_map(|operation| operation.returned).collect();
     ends.sort_unstable();
@@ -80,7 +80,7 @@ fn shortest(operations: &[Operation]) -> Vec<Operation> {
     operations.to_vec()
 }
 
-/// What was known at a moment: what was called by then, and the answers that had come.
+/// Returns the history as it was known at `moment`: the completed operations, and the writes that were in progress.
 fn until(operations: &[Operation], moment: u64) -> Vec<Operation> {
     let mut seen = Vec::new();
     for operation in operations {
@@ -98,7 +98,7 @@ fn until(operations: &[Operation], moment: u64) -> Vec<Operation> {
     seen
 }
 
-/// Whether the operations on one register, empty at first, have an order.
+/// Returns whether the operations on an initially empty register are linearizable.
 #[must_use]
 pub fn is_linearizable(operations: &[Operation]) -> bool {
     let mut all: Vec<(&Operation, u64)> = operations
@@ -115,15 +115,17 @@ pub fn is_linearizable(operations: &[Operation]) -> bool {
     search.run()
 }
 
-/// The latest moment at which an operation can have happened; none: it changes nothing whether it has.
+/// Returns the latest time at which an operation can have taken effect, or `None` if the operation cannot affect the
+/// result.
 fn latest(operation: &Operation, all: &[Operation]) -> Option<u64> {
     let value = match (&operation.action, operation.returned) {
         (_, Some(returned)) => return Some(returned),
         (Action::Read(_), None) => return None,
         (Action::Write(value), None) => value,
     };
-    // Every write without an answer doubles the search, unless what was seen says more: one that nobody has seen may as
-    // well never have happened, and one that was seen, and is alone in writing this, had happened by then.
+    // Every write without a response doubles the search space, so narrow it down using the reads. A write whose value
+    // was never read can be ignored. A write of a unique value must have taken effect by the time that value was first
+    // read.
     let twins = all.iter().filter(|other| other.action == operation.action).count();
     let seen = Action::Read(Some(value.clone()));
     let first_seen = all
@@ -138,7 +140,7 @@ fn latest(operation: &Operation, all: &[Operation]) -> Option<u64> {
     }
 }
 
-/// Which operations have happened, and which write was the last of them.
+/// A search state: a bit set of the linearized operations, and the index of the last write among them.
 type State = (Vec<u64>, Option<usize>);
 
 struct Search<'a> {
@@ -180,13 +182,14 @@ impl Search<'_> {
         }
     }
 
-    /// Writes without an answer need not happen.
+    /// Returns whether all operations are linearized, apart from writes without a response, which are optional.
     fn is_complete(&self, done: &[u64]) -> bool {
         let mut all = (0..self.operations.len()).filter(|at| !is_done(done, *at));
         all.all(|at| self.returns[at] == u64::MAX)
     }
 
-    /// What may come next: whatever was called before the first answer of those that have not happened.
+    /// Returns the operations that can be linearized next: those called no later than the earliest return among the
+    /// remaining ones.
     fn possible(&self, done: &[u64]) -> BTreeSet<usize> {
         let left = || (0..self.operations.len()).filter(|at| !is_done(done, *at));
         let first = left().map(|at| self.returns[at]).min().unwrap_or(u64::MAX);
@@ -251,7 +254,7 @@ mod tests {
 
     #[test]
     fn many_operations_at_once_are_answered_soon() {
-        // Five clients write eight times each, all the while others read; and forty writes are left without an answer.
+        // Five clients write eight times each, interleaved with reads. Forty more writes get no response.
         let mut all = Vec::new();
         for round in 0..8_u64 {
             let begin = round * 10;
@@ -265,7 +268,7 @@ mod tests {
         assert!(!is_linearizable(&all));
     }
 
-    /// Tries every order.
+    /// Checks linearizability by trying every order.
     fn naive(operations: &[Operation]) -> bool {
         fn go(left: &[Operation], value: Option<&str>) -> bool {
             if left.iter().all(|operation| operation.returned.is_none()) {

@@ -1,4 +1,4 @@
-//! What must hold in every run, whatever happens. Each oracle has a name, under which it reports.
+//! Oracles: invariants that must hold in every run, under any faults. Each reports violations under its name.
 
 pub mod complaints;
 pub mod durability;
@@ -13,14 +13,14 @@ use std::fmt;
 
 use crate::world::Nanos;
 
-/// What did not hold.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The oracle that says so.
+    /// The name of the oracle that detected the violation.
     pub oracle: &'static str,
-    /// What it saw.
+    /// A description of the violation.
     pub what: String,
-    /// When.
+    /// The simulated time of the violation.
     pub at: Nanos,
 }
 

@@ -10,7 +10,7 @@ use store::log::Log;
 use super::watch::Finding;
 use crate::fleet::{Machine, Number};
 
-/// Bytes of the log that are read at once.
+/// The maximum number of bytes read from the log at once.
 const READ_BYTES: usize = 1 << 20;
 
 /// The history of all clusters, as far as the invariants need it.

@@ -1,4 +1,4 @@
-//! The oracles that look all along: digests, elections, and the committed log.
+//! The oracles that run continuously, and check digests, elections and the committed log.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use super::durability::{Commit, Voters};
 use crate::fleet::{Machine, Number};
 use crate::world::LifeId;
 
-/// Bytes of the log that are read at once.
+/// The maximum number of bytes read from the log at once.
 const READ_BYTES: usize = 1 << 20;
 /// The kind of log record that holds a Raft configuration.
 const KIND_MEMBERSHIP: u8 = 2;
 
-/// What was seen of one process so far.
+/// The last observed state of one process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Seen {
     life: Option<LifeId>,
@@ -29,36 +29,36 @@ struct Seen {
 
 type RaftState = (Option<(Index, Term)>, Option<(Index, Term)>, Option<Vote>);
 
-/// Everything seen so far, of all nodes.
+/// The accumulated observations of all nodes of a cluster.
 #[derive(Default)]
 pub struct Watch {
-    /// By index, with the node that showed it first.
+    /// The digest at each index, with the first node that reported it.
     digests: BTreeMap<Index, (StateDigest, Number)>,
     leaders: BTreeMap<Term, Number>,
-    /// Term and hash of each committed entry.
+    /// The term and hash of each committed entry, with the first node that reported it.
     log: BTreeMap<Index, (Term, u64, Number)>,
     /// The last committed configuration, with its index.
     voters: (Index, Voters),
     seen: BTreeMap<Number, Seen>,
 }
 
-/// The changes that one look at a node has revealed.
+/// The changes that one check of a node has detected.
 #[derive(Debug, Default)]
 pub struct News {
     /// The node has begun to serve.
     pub started: bool,
     /// The node has become leader.
     pub elected: bool,
-    /// The last committed entry, if no node has shown it before.
+    /// The last committed entry, if no node has reported it before.
     pub commit: Option<Commit>,
 }
 
-/// The name of an oracle, and what it saw.
+/// An oracle's name, and a description of the violation that it found.
 pub type Finding = (&'static str, String);
 
 impl Watch {
-    /// Returns whether a node's log, commit index or vote has changed since the last call. This is much cheaper than a look,
-    /// and most steps of Raft tasks, such as heartbeats, change none of them.
+    /// Returns whether a node's log, commit index or vote has changed since the last call. This is much cheaper than a
+    /// full check, and most steps of Raft tasks, such as heartbeats, change none of them.
     pub fn has_raft_changed(&mut self, machine: &Machine) -> bool {
         let shown = machine.shown.lock();
         let Some(log) = &shown.log else { return false };
@@ -66,10 +66,10 @@ impl Watch {
         std::mem::replace(&mut self.seen.entry(machine.number).or_default().raft, now) != now
     }
 
-    /// Looks at a node as it is now.
+    /// Checks a node's current state against all earlier observations.
     ///
     /// # Errors
-    /// What does not hold.
+    /// Reports the first violated invariant.
     pub fn look(&mut self, machine: &Machine) -> Result<News, Finding> {
         let (cluster, log, began) = {
             let shown = machine.shown.lock();
@@ -108,7 +108,8 @@ impl Watch {
         })
     }
 
-    /// A leader uses a configuration as soon as it appends it, so those after the entry may have committed it too.
+    /// Returns the last committed entry, with the configurations that can have committed it. A leader uses a
+    /// configuration as soon as it appends it, so these include the ones appended after the entry.
     fn last_commit(&self, log: &Log) -> Commit {
         let entry = self.log.last_key_value().map(|(index, (term, ..))| (*index, *term));
         let entry = entry.unwrap_or_default();
@@ -119,7 +120,7 @@ impl Watch {
         Commit { entry, configurations }
     }
 
-    /// Election safety: a term has one leader at most (Raft, figure 3).
+    /// Checks election safety: each term has at most one leader (Raft, figure 3).
     fn check_leader(&mut self, number: Number, status: &Status) -> Result<(), Finding> {
         if status.role != Role::Leader {
             return Ok(());
@@ -146,13 +147,14 @@ impl Watch {
         Ok(())
     }
 
-    /// A committed entry is the same everywhere, and for ever (Raft, figure 3: log matching and leader completeness).
+    /// Checks that a committed entry is the same on every node, and never changes (Raft, figure 3: log matching and
+    /// leader completeness). Returns the last index that was compared.
     fn compare_log(&mut self, number: Number, from: Index, status: &Status, log: &Log) -> Result<Index, Finding> {
         let committed = status.committed.max(status.applied);
         let last = log.last().map_or(Index(0), |(last, _)| last).min(committed);
         let mut next = from.next().max(log.first());
         while next <= last {
-            // What cannot be read is the node's own affair: it says so itself.
+            // The node itself reports read errors, so this oracle ignores them.
             let Ok(records) = log.read(next, last.next(), READ_BYTES) else {
                 return Ok(last);
             };
@@ -183,7 +185,7 @@ impl Watch {
         Ok(())
     }
 
-    /// The last entry that any node has shown as committed.
+    /// Returns the highest index that any node has reported as committed.
     #[must_use]
     pub fn committed(&self) -> Index {
         self.log.keys().next_back().copied().unwrap_or_default()

@@ -26,7 +26,7 @@ const BACKGROUND: [Trouble; 9] = [
     Trouble::Trim,
 ];
 
-/// Returns the script of a seed that consists of episodes; none for other seeds.
+/// Returns the script of a seed that consists of episodes, and `None` for all other seeds.
 pub fn plan(seed: u64) -> Option<Script> {
     let mut dice = Dice::new(seed, "episodes");
     if !dice.per_mille(500) {
@@ -98,13 +98,14 @@ impl Episodes {
         }
     }
 
-    /// A starting node first calls the founder, and waits several seconds if that is cut off.
+    /// Moves leadership away from the founder. A starting node first contacts the founder, and waits several seconds if
+    /// the founder is unreachable.
     fn replace_founder_as_leader(&mut self) {
         self.act(Act::Lead(Who::Node(2)));
         self.await_event(Event::Election, 2000);
     }
 
-    /// Runs an episode on a cluster that serves, and ends its faults afterwards.
+    /// Runs an episode once the cluster is serving, and then clears its faults.
     fn run(&mut self, episode: fn(&mut Episodes)) {
         self.burst(u64::from(self.nodes), 1, 20);
         self.await_event(Event::Ack, 10_000);
@@ -179,7 +180,7 @@ impl Episodes {
         }
     }
 
-    /// Nodes crash just after a promise was made.
+    /// Nodes crash just after an event such as an acknowledgement or a vote.
     fn crash_after_event(&mut self) {
         let event = [
             Event::Ack,
@@ -198,7 +199,8 @@ impl Episodes {
         self.wait(0, 700);
     }
 
-    /// A node helps to replace the leader, restarts from an older copy of its directory, and then hears only the old leader.
+    /// A node helps to replace the leader, restarts from an older copy of its directory, and can then reach only the
+    /// old leader.
     fn older_copy(&mut self) {
         let first = if self.dice.flip() { 1 } else { 2 };
         let (copy, other) = (Who::Marked(first), Who::Marked(3 - first));

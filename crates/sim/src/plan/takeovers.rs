@@ -1,4 +1,5 @@
-//! Two clusters that take over from each other, while trouble comes to both and to what lies between them.
+//! Plans in which two clusters take over from each other, while faults affect both clusters and the network between
+//! them.
 
 use std::ops::RangeInclusive;
 
@@ -8,7 +9,7 @@ use crate::fleet::Number;
 use crate::script::{Act, Condition, Event, Script, Statement, Who};
 use crate::world::{Dice, MILLISECOND, Nanos, SECOND};
 
-/// The script of a seed that has two clusters; none for all others.
+/// Returns the script of a seed that has two clusters, and `None` for all other seeds.
 pub fn plan(seed: u64) -> Option<Script> {
     let mut dice = Dice::new(seed, "two clusters");
     if !dice.per_mille(150) {
@@ -74,7 +75,8 @@ fn repeated(seed: u64, mut dice: Dice) -> Script {
 }
 
 impl Plan {
-    /// The first migration may come too late for a takeover, or not come at all where the other cluster gives no answer.
+    /// Draws migrations and takeovers. There are several migration requests, because the first may be too late for a
+    /// takeover, or may fail if the other cluster does not respond.
     ///
     /// `first` is the size of the first cluster.
     fn draw_takeovers(&mut self, first: Number) {

@@ -1,4 +1,4 @@
-//! The kinds of trouble, each an act or several with an end.
+//! The kinds of fault. Each expands to one or more acts, usually including one that ends the fault.
 
 use machine::LEVEL_MAX;
 
@@ -7,7 +7,7 @@ use crate::fleet::Number;
 use crate::script::{Act, Area, Event, Port, Who};
 use crate::world::{Dice, FileKind, MILLISECOND, Nanos, SECOND};
 
-/// A kind of trouble.
+/// A kind of fault or operator action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
     Kill,
@@ -84,14 +84,14 @@ impl Trouble {
         Trouble::Join,
     ];
 
-    /// Those that come to two clusters that take over from each other: versions and members stay as they are, and disks sound.
+    /// Returns the faults for plans with two clusters. They exclude upgrades, new members and disk corruption.
     pub fn between_clusters() -> Vec<Trouble> {
         let is_spared =
             |kind: &Trouble| matches!(kind, Trouble::Flip | Trouble::Upgrade | Trouble::Broken | Trouble::Join);
         Trouble::ALL.into_iter().filter(|kind| !is_spared(kind)).collect()
     }
 
-    /// Those that are drawn apart.
+    /// The kinds that are drawn from a separate random stream.
     pub const CHANGES: [Trouble; 4] = [
         Trouble::Rehearse,
         Trouble::Unconfirmed,
@@ -158,13 +158,13 @@ impl Plan {
             Trouble::Join => self.push(at, Act::Join),
             Trouble::Rehearse => self.rehearse(at, end),
             Trouble::Unconfirmed => self.wait_for_confirmation(at, end),
-            // Rows are converted by themselves once there is no way back.
+            // Rows are converted in the background once the change is finalized.
             Trouble::Convert => self.push(at, Act::Upgrade(ledger(), 2, true)),
             Trouble::Poison => self.between(at, Act::Poison, end, Act::Skip),
         }
     }
 
-    /// Something that happens, and its end.
+    /// Schedules an act at `at`, and the act that ends it at `end`.
     fn between(&mut self, at: Nanos, begins: Act, end: Nanos, ends: Act) {
         self.push(at, begins);
         self.push(end, ends);
@@ -200,7 +200,7 @@ impl Plan {
         }
     }
 
-    /// Ends a node's process, one way or the other, and starts the newest binary.
+    /// Stops or kills a node's process, and restarts it with the newest binary.
     pub fn replace(&mut self, number: Number, at: Nanos) {
         let (who, end) = (Who::Node(number), at + self.while_it_lasts());
         let ends = if self.dice.flip() {
@@ -218,7 +218,7 @@ impl Plan {
         }
     }
 
-    /// Every machine loses its power at about the same time.
+    /// Cuts the power of every machine at about the same time.
     fn darken(&mut self, at: Nanos, end: Nanos) {
         for number in 1..=self.nodes {
             let off = at + self.dice.below(3) * MILLISECOND;
@@ -228,7 +228,7 @@ impl Plan {
         }
     }
 
-    /// Two different nodes.
+    /// Returns two different random nodes.
     fn pair(&mut self) -> (Number, Number) {
         let one = self.node();
         let further = Number::try_from(self.dice.below(u64::from(self.nodes) - 1)).unwrap_or(0);
@@ -240,7 +240,7 @@ impl Plan {
         self.between(at, Act::Cut(from, to), end, Act::Mend(from, to));
     }
 
-    /// A link loses some, or takes long.
+    /// Makes a link lossy or slow.
     fn disturb(&mut self, loses: bool, at: Nanos, end: Nanos, from: Number, to: Number) {
         let (from, to) = (Who::Node(from), Who::Node(to));
         let disturbed = match loses {
@@ -250,7 +250,7 @@ impl Plan {
         self.between(at, disturbed, end, Act::Mend(from, to));
     }
 
-    /// Cuts all links between some and the others.
+    /// Cuts all links between the nodes in `side` and the other nodes.
     fn split(&mut self, at: Nanos, end: Nanos, side: &[Number]) {
         for one in side {
             for other in (1..=self.nodes).filter(|other| !side.contains(other)) {
@@ -260,7 +260,7 @@ impl Plan {
         }
     }
 
-    /// Cuts a link again and again.
+    /// Cuts and restores a link repeatedly.
     fn flap(&mut self, at: Nanos, end: Nanos, from: Number, to: Number) {
         let mut begin = at;
         while begin < end {
@@ -278,7 +278,7 @@ impl Plan {
         };
         let who = Who::Node(victim);
         self.push(at, Act::Flip(who, area));
-        // Mostly it is read again only at the next start.
+        // Corrupt data is usually not read until the next start.
         if self.dice.flip() {
             self.between(at, Act::Kill(who), end, Act::Start(who));
         }
@@ -311,7 +311,7 @@ impl Plan {
         self.between(at, upgrade, end, next);
     }
 
-    /// One that works, mostly, or one that traps now and then.
+    /// Returns a ledger version: usually the working version 2, and otherwise version 3, which sometimes traps.
     fn version(&mut self) -> u32 {
         if self.dice.per_mille(700) { 2 } else { 3 }
     }

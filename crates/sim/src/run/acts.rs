@@ -1,4 +1,4 @@
-//! The menu: what each act of a script does.
+//! The implementation of each act of a script.
 
 use std::future::Future;
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::script::{Act, Area, Port, Who};
 use crate::world::{DiskFault, Host, Life, Link, MILLISECOND, SimDisk};
 
 impl Run {
-    /// The node that is meant, if there is one now.
+    /// Resolves `who` to a node, if one currently matches.
     pub(super) fn who(&self, who: Who) -> Option<Number> {
         match who {
             Who::Node(number) => self.fleet.machine(number).map(|machine| machine.number),
@@ -36,7 +36,7 @@ impl Run {
         }
     }
 
-    /// Does it; nothing where the node that is meant is not there.
+    /// Performs an act. Does nothing if the act's target node does not exist.
     pub(super) fn act(&mut self, act: &Act) {
         self.world.trace(format_args!("act {act}"));
         // The log shows the simulated time of the current environment.
@@ -47,7 +47,7 @@ impl Run {
         }
     }
 
-    /// None: the node that is meant is not there.
+    /// Performs an act, and returns `None` if it had no target.
     fn done(&mut self, act: &Act) -> Option<()> {
         match act {
             Act::After(delay, act) => self.schedule(*delay, act),
@@ -113,7 +113,7 @@ impl Run {
             Act::Revert(name) => self.decide(name, Step::Revert),
             Act::Finalize(name) => self.decide(name, Step::Finalize),
             Act::Abort(name) => self.decide(name, Step::Abort),
-            // What comes of it shows in the node.
+            // The result is observable in the node, so it is ignored here.
             Act::Snapshot(who) => self.at_node(*who, |cluster| async move { drop(cluster.snapshot().await) }),
             Act::Verify(who) => self.at_node(*who, |cluster| async move { drop(cluster.scan_disk().await) }),
             Act::Binary(who, level) => self.fleet.set_binary(self.who(*who)?, Level(*level)),
@@ -153,7 +153,7 @@ impl Run {
         self.fleet.machine(number).map(|machine| change(&machine.disk))
     }
 
-    /// The node of such a disk may stop by itself from now on.
+    /// Injects a disk fault that permits the node to exit from now on.
     fn on_unsound_disk(&mut self, who: Who, change: impl FnOnce(&SimDisk)) -> Option<()> {
         let number = self.who(who)?;
         self.excused.insert(number);
@@ -264,11 +264,11 @@ impl Run {
         self.operate(async move { operator.step(&application, step).await })
     }
 
-    /// What the operator does takes its time, and the world goes on meanwhile.
+    /// Runs an operator action in the background, while the simulation continues.
     pub(super) fn operate(&self, work: impl Future<Output = anyhow::Result<()>> + Send + 'static) -> Option<()> {
         self.outside.environment.spawn("operator", async move {
             if let Err(error) = work.await {
-                // Refused, or without an answer: both may be, and show in the changes.
+                // Both rejections and timeouts are acceptable. Their effects are visible in the changes.
                 tracing::info!("the operator: {error:#}");
             }
         });
@@ -310,7 +310,7 @@ impl Run {
         disk.sync_dir(&data()).ok()
     }
 
-    /// As `seachange rebuild` does, on a node that does not run.
+    /// Orders a rebuild of a stopped node, as `seachange rebuild` does.
     pub(super) fn rebuild(&mut self, number: Number) {
         let Some(machine) = self.fleet.machine(number).filter(|machine| machine.life.is_none()) else {
             return;
@@ -321,7 +321,7 @@ impl Run {
         tracing::info!("rebuild {number}: {ordered:?}");
     }
 
-    /// Ends all faults, and lets every node run.
+    /// Clears all faults, and starts or resumes every node that was not removed.
     pub(super) fn heal(&mut self) {
         self.network.heal();
         for number in 1..=u8::try_from(self.fleet.machines.len()).unwrap_or(u8::MAX) {
@@ -358,7 +358,7 @@ fn directory(area: Area) -> &'static str {
     }
 }
 
-/// How the version of an upgrade is to be brought in.
+/// Returns the plan options for an upgrade act.
 fn options(act: &Act) -> PlanOptions {
     let mut options = PlanOptions::default();
     match act {

@@ -1,4 +1,4 @@
-//! Two clusters: one takes over from the other, and that one again.
+//! Acts and checks for two clusters that take over from each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::script::Act;
 use crate::world::{Host, SECOND};
 
 impl Run {
-    /// Who founded the other cluster, if there is one.
+    /// Returns the founder of the second cluster, if there is one.
     pub(super) fn beside(&self) -> Option<Number> {
         self.fleet.founders().into_iter().find(|founder| *founder != FIRST)
     }
 
-    /// Who founded the cluster that serves the clients of the first one; none while that is not decided.
+    /// Returns the founder of the cluster that serves the first cluster's clients, or `None` while that is undecided.
     pub(super) fn serving(&self) -> Option<Number> {
         let Some(beside) = self.beside() else {
             return Some(FIRST);
@@ -33,20 +33,20 @@ impl Run {
         }
     }
 
-    /// The node of a cluster that has applied the most.
+    /// Returns the node of a cluster with the highest applied index.
     pub(super) fn newest(&self, founder: Number) -> Option<Arc<dyn Cluster>> {
         let serving = self.fleet.of_cluster(founder);
         let serving = serving.filter_map(|machine| machine.shown.lock().cluster.clone());
         serving.max_by_key(|cluster| cluster.status().applied)
     }
 
-    /// The cluster that does not serve the clients, where there is one.
+    /// Returns a node of the cluster that is not serving the clients, if there is one.
     fn idle(&self) -> Option<Arc<dyn Cluster>> {
         let (beside, serving) = (self.beside()?, self.serving()?);
         self.newest(if serving == FIRST { beside } else { FIRST })
     }
 
-    /// Whether all that the cluster has which serves comes to the other one as it changes.
+    /// Returns whether all migrations to the idle cluster have caught up and are following the serving cluster.
     pub(super) fn follows(&self) -> bool {
         self.idle().is_some_and(|cluster| all_follow(&cluster.catalog()))
     }
@@ -76,14 +76,14 @@ impl Run {
         Some(())
     }
 
-    /// The operator has the other cluster follow the first one.
+    /// Starts migrations from the first cluster to the second.
     fn migrate(&self) -> Option<()> {
         self.beside()?;
         let (here, there) = (self.operator.clone(), self.operator_beside.clone());
         self.operate(async move { there.follow(&here).await })
     }
 
-    /// The operator has the cluster take over that does not serve.
+    /// Starts a takeover by the cluster that is not serving.
     fn switch(&self, hold_ms: u64) -> Option<()> {
         let (here, there) = (self.operator.clone(), self.operator_beside.clone());
         let is_first = self.serving()? == FIRST;
@@ -96,7 +96,7 @@ impl Run {
         })
     }
 
-    /// The operator has the first cluster serve again.
+    /// Asks the first cluster to resume serving.
     fn reopen(&self) -> Option<()> {
         let operator = self.operator.clone();
         self.operate(async move {
@@ -105,7 +105,7 @@ impl Run {
         })
     }
 
-    /// How far each cluster has come that took over, or tried to.
+    /// Returns the last event of each cluster's most recent takeover.
     pub(super) fn takeovers(&self) -> Vec<String> {
         let of = |founder: &Number| {
             let catalog = self.newest(*founder)?.catalog();
@@ -117,7 +117,8 @@ impl Run {
         self.fleet.founders().iter().filter_map(of).collect()
     }
 
-    /// It is decided who serves, one cluster does, and the other one comes to hold the same where it follows.
+    /// Checks that all takeovers have ended, that exactly one cluster serves, and that the other one converges if it
+    /// follows.
     pub(super) fn check_clusters(&mut self) -> Result<(), Finding> {
         let Some(beside) = self.beside() else {
             return Ok(());
@@ -147,7 +148,7 @@ impl Run {
     }
 
     fn check_copies(&mut self) -> Result<(), Finding> {
-        // All trouble is over: what was planned comes, or says why not.
+        // The faults have ended, so every planned migration must catch up.
         let is_planned = |run: &Run| {
             run.idle()
                 .is_some_and(|idle| idle.catalog().migrations().next().is_some())
@@ -173,7 +174,7 @@ impl Run {
             }
             let here = self.balances_of(idle)?;
             let there = self.balances_of(serving)?;
-            // Accounts are never gone: what is empty could not be read.
+            // Accounts are never deleted, so an empty result means that the read failed.
             if here == there && !here.is_empty() {
                 return Ok(());
             }
@@ -191,7 +192,7 @@ impl Run {
     }
 }
 
-/// Whether all that is to come from another cluster comes as it changes there.
+/// Returns whether the catalog has migrations, and all of them are following their source without errors.
 fn all_follow(catalog: &Catalog) -> bool {
     let mut all = catalog.migrations().peekable();
     all.peek().is_some()

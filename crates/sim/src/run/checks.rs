@@ -9,7 +9,7 @@ use crate::oracles::watch::Finding;
 use crate::script::{Area, Event};
 use crate::world::{LifeId, Message};
 
-/// Nodes whose files the script has damaged. An I/O error or a crash is no excuse for damage.
+/// Nodes whose files the script has damaged. An I/O error or a crash does not justify damage on any other node.
 #[derive(Default)]
 pub(super) struct Damage {
     any: BTreeSet<Number>,
@@ -17,7 +17,7 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// Returns whether the message reports damage that the script has not done.
+    /// Returns whether the message reports damage that the script did not cause.
     fn is_unplanned(&self, number: Number, message: &str) -> bool {
         let is_of_log = message.contains("log is damaged") || message.contains("seachange rebuild");
         (is_of_log && !self.log.contains(&number)) || (message.contains("damaged") && !self.any.contains(&number))
@@ -99,7 +99,7 @@ impl Run {
         self.durability.check_again(&self.fleet)
     }
 
-    /// Checks what the last step has logged.
+    /// Checks the warnings and errors that the last step has logged.
     pub(super) fn check_complaints(&mut self, life: LifeId) -> Result<(), Finding> {
         let node = || self.fleet.of_life(life);
         if let Some(warning) = complaints::take_warning()

@@ -1,4 +1,4 @@
-//! Somebody who follows a table has what lies in it, in the end.
+//! Checks that a client that follows a table's change feed eventually has the table's contents.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::world::{Dice, SECOND};
 const BROKEN_LEDGER: Version = Version(3);
 
 impl Run {
-    /// Somebody begins to follow the ledger's accounts, unless somebody does already.
+    /// Starts a client that follows the ledger's accounts, unless one is already running.
     pub(super) fn watch_accounts(&mut self) -> Option<()> {
         if self.copied.is_some() {
             return None;
@@ -29,9 +29,9 @@ impl Run {
         Some(())
     }
 
-    /// The copy comes to be what lies in the table.
+    /// Checks that the follower's copy converges to the table's contents.
     pub(super) fn check_copy(&mut self) -> Result<(), Finding> {
-        // A cluster that is still at the level of the first release keeps no changes.
+        // A cluster that is still at the level of the first release has no change feeds.
         let level = self
             .any_cluster()
             .is_some_and(|cluster| cluster.catalog().has(Feature::Feeds));
@@ -83,7 +83,7 @@ impl Run {
     }
 }
 
-/// What each account holds, as a node has them.
+/// Reads each account's balance from a node.
 pub(super) async fn balances(cluster: Arc<dyn Cluster>, consistency: Consistency) -> Result<Copied, ReadError> {
     let (application, table) = FOLLOWED;
     let read = Read::Scan {

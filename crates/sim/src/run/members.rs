@@ -1,4 +1,4 @@
-//! What the operator does to the members.
+//! Operator actions on the cluster's members.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::fleet::{FIRST, Machine, Number, PEER_PORT, data, name};
 use crate::script::{Act, Area, Who};
 use crate::world::{Host, JournalBackend, Nanos, SECOND};
 
-/// How long a recovery may take.
+/// The time limit for a recovery.
 pub(super) const RECOVERY_MAX: Nanos = 60 * SECOND;
 
 impl Run {
@@ -76,7 +76,7 @@ impl Run {
         self.operate(async move { Ok(operator.admin().note_member(&member, &asked).await.map(drop)?) })
     }
 
-    /// The founder would found another cluster.
+    /// Deletes a stopped node's data directory. The founder is never wiped, because it would then found a new cluster.
     pub(super) fn wipe(&mut self, who: Who) -> Option<()> {
         let number = self.who(who).filter(|number| *number > 1)?;
         let disk = self.off(who)?.offline_disk();
@@ -98,7 +98,8 @@ impl Run {
         self.off(who).map(|machine| machine.disk.put_back())
     }
 
-    /// An undetected copy may lose acknowledged commands, as docs/runbooks/lost-node.md says, so random plans must not start one.
+    /// Restarts a node from its older copy, but only if the cluster can detect that. An undetected copy may lose
+    /// acknowledged commands (see docs/runbooks/lost-node.md), so random plans must not start one.
     fn put_back_if_detectable(&mut self, who: Who) -> Option<()> {
         let number = self.who(who)?;
         let detectable = self.copy_is_detectable(number);
@@ -120,20 +121,21 @@ impl Run {
         (leader.term == own.term && matched.0 > copied).then_some(())
     }
 
-    /// The machine of a node that does not run.
+    /// Returns the node's machine if the node is not running.
     fn off(&self, who: Who) -> Option<&Machine> {
         let machine = self.fleet.machine(self.who(who)?);
         machine.filter(|machine| machine.life.is_none())
     }
 
-    /// From what a node holds that does not run.
+    /// Recovers the cluster from the data of a stopped node.
     fn recover(&self, number: Number) -> Option<()> {
         self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
         self.workloads.abandon();
         self.operate(go_on(self.sites(&[number]), true))
     }
 
-    /// Nothing else runs meanwhile: whoever holds the most is to be found among all that are left.
+    /// Recovers the cluster without the nodes in `dead`. All nodes are stopped first, so that the most up-to-date
+    /// survivor can be determined.
     fn recover_without(&mut self, dead: &[Number]) -> Option<()> {
         let all = self.numbers();
         all.iter().for_each(|number| self.fleet.kill(*number));
@@ -143,7 +145,7 @@ impl Run {
         tracing::info!("recovered without {dead:?}: {done:?}");
         left.iter().for_each(|number| self.fleet.start(*number));
         matches!(done, Ok(Some(Ok(())))).then_some(())?;
-        // One in two has lost all it had; the others still hold what is of the former epoch.
+        // Every second lost node is wiped. The others keep their data from the previous epoch.
         let empty = dead.iter().filter(|number| number.is_multiple_of(2));
         empty.filter_map(|number| self.wipe(Who::Node(*number))).for_each(drop);
         Some(())
@@ -159,11 +161,11 @@ impl Run {
     }
 }
 
-/// The data directory of a node that does not run.
+/// The data directory of a stopped node.
 pub(super) struct Site(Environment);
 
 impl Site {
-    /// Whether its node has ever joined.
+    /// Returns whether the directory's node has ever joined the cluster.
     fn is_members(&self) -> bool {
         let identity = identity::read(&*self.0.disk, &data()).ok().flatten();
         identity.is_some_and(|identity| identity.node != NodeId(0))
@@ -178,7 +180,8 @@ impl Site {
     }
 }
 
-/// As `seachange recover` does, without all that are not there. None: nobody need be forced, or something acknowledged may be lost.
+/// Recovers the cluster from `sites`, treating all other members as lost, as `seachange recover` does. Fails if no
+/// recovery is needed, or if acknowledged commands may be lost and `loses` is false.
 pub(super) async fn go_on(sites: Vec<Site>, loses: bool) -> anyhow::Result<()> {
     let mut survivors = Vec::new();
     for site in &sites {

@@ -1,4 +1,4 @@
-//! Replay equals production: the log of a node, applied again from its files alone, comes to what the node held.
+//! Checks that replay equals production: replaying a node's log from its files alone must reproduce the node's state.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::fleet::{Machine, Number, data};
 use crate::oracles::watch::Finding;
 use crate::world::{Nanos, SECOND};
 
-/// A node that is asked to stop does so within so long.
+/// The time limit for a node to stop on request.
 const STOP_MAX: Nanos = 60 * SECOND;
 /// The oracle's name.
 const ORACLE: &str = "replay equals production";
 
-/// What a node held.
+/// The state of a node before it was stopped.
 struct Held {
     applied: Index,
     digest: StateDigest,
@@ -25,7 +25,7 @@ struct Held {
 }
 
 impl Run {
-    /// Stops one of the nodes that serve, and replays what lies on its disk up to the entry that it had applied.
+    /// Stops one serving node, and replays its data directory up to its applied index.
     pub(super) fn check_replay(&mut self) -> Result<(), Finding> {
         let Some((number, held, environment)) = self.one_that_serves() else {
             return Ok(());
@@ -38,16 +38,16 @@ impl Run {
         replay(environment, &held).map_err(|what| (ORACLE, format!("node {number}: {what}")))
     }
 
-    /// Another one in each run.
+    /// Picks a serving node. The choice depends on the simulated time, so it varies between runs.
     fn one_that_serves(&self) -> Option<(Number, Held, Environment)> {
-        // A bit that has flipped may lie there unread.
+        // Skip nodes that have had disk faults, because their files may contain undetected corruption.
         let is_sound = |machine: &&Machine| !self.excused.contains(&machine.number);
         let serving = self.fleet.machines.iter().filter(is_sound).filter_map(|machine| {
             let cluster = machine.shown.lock().cluster.clone()?;
             let mut environment = machine.life.as_ref()?.environment.clone();
             environment.disk = machine.offline_disk();
             let (catalog, status) = (cluster.catalog(), cluster.status());
-            // A log that goes on in a level which only passes for known is not this binary's to replay.
+            // This binary cannot replay a log at a level that the node only pretends to support.
             if status.level > LEVEL_MAX {
                 return None;
             }

@@ -1,4 +1,5 @@
-//! The end of a run: the faults stop, and within a bounded time all is well again and the books are right.
+//! The end of a run. The faults stop, and the cluster must recover within a time limit and pass the final consistency
+//! checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,15 +18,15 @@ use crate::oracles::watch::{Finding, Watch};
 use crate::reader::TRANSFERS;
 use crate::world::{Nanos, SECOND};
 
-/// After the faults have stopped, the cluster has so long to serve everybody again and to agree.
+/// The time that the cluster has after the faults to serve all clients again and converge.
 pub(super) const REST_MAX: Nanos = 120 * SECOND;
-/// A change whose next step is due takes it within so long.
+/// The time within which a change must take a step that is due.
 const CHANGE_MAX: Nanos = 10 * SECOND;
-/// Bytes of a stream that are read at once.
+/// The maximum number of bytes read from a stream at once.
 const PAGE_BYTES: usize = 1 << 20;
 
 impl Run {
-    /// Ends all faults, waits until everything works again, and looks at what is left.
+    /// Clears all faults, waits until the cluster has recovered, and runs the final checks.
     pub(super) fn come_to_rest(&mut self) -> Result<(), Finding> {
         self.resting = true;
         self.triggers.cancel();
@@ -57,7 +58,7 @@ impl Run {
         self.check_ending()
     }
 
-    /// Whether every node serves, and holds what the others of its cluster hold.
+    /// Returns whether every running node is serving, and has the same state as the other nodes of its cluster.
     pub(super) fn agrees(&self) -> bool {
         let founders = self.fleet.founders();
         founders.into_iter().all(|founder| self.agrees_in(founder))
@@ -80,12 +81,12 @@ impl Run {
             })
     }
 
-    /// The last entry that any node of a cluster has shown as committed.
+    /// Returns the highest index that any node of a cluster has reported as committed.
     pub(super) fn committed(&self, founder: Number) -> Index {
         self.watches.get(&founder).map(Watch::committed).unwrap_or_default()
     }
 
-    /// For people: where every node stands.
+    /// Returns a human-readable summary of every node's state.
     pub(super) fn standing(&self) -> String {
         let of = |machine: &crate::fleet::Machine| match machine.status() {
             Some(status) => format!(
@@ -109,7 +110,7 @@ impl Run {
 
     fn check_ending(&mut self) -> Result<(), Finding> {
         self.check_clusters()?;
-        // What came from the other one lies in the log by now.
+        // The migrations may have appended entries during the previous check.
         if !self.until(REST_MAX, Run::agrees)? {
             return Err(("liveness", format!("the nodes do not agree: {}", self.standing())));
         }
@@ -120,11 +121,11 @@ impl Run {
             streams.insert(number, (start, events));
         }
         ending::check_streams(&streams)?;
-        // To read them may have brought damage to light, which is mended by now.
+        // Reading the streams may have revealed corruption, so wait for its repair.
         if !self.until(REST_MAX, Run::agrees)? {
             return Err(("liveness", format!("the nodes do not agree: {}", self.standing())));
         }
-        // A step that is due is taken soon.
+        // A step that is due may not have been taken yet, so retry once.
         if self.check_changes().is_err() {
             self.advance(self.world.now() + CHANGE_MAX)?;
             self.check_changes()?;
@@ -137,7 +138,8 @@ impl Run {
         self.check_replay()
     }
 
-    /// The consumer has read everything, as it stands in the stream, and kept what is trimmed there.
+    /// Checks that the consumer has read the whole stream correctly. Returns all events, including the trimmed ones
+    /// that only the consumer still has.
     fn with_what_was_trimmed(&mut self, start: Offset, events: Vec<Event>) -> Result<Vec<Event>, Finding> {
         let end = start.0 + events.len() as u64;
         if !self.until(REST_MAX, |run| run.consumed.lock().events.len() as u64 >= end)? {
@@ -148,12 +150,12 @@ impl Run {
         ending::check_consumed(read, start, &events)
     }
 
-    /// All events of a node. One that finds damage only now must mend it by itself, and then give them.
+    /// Reads all events from a node. A node that detects corruption only now must repair itself and then return them.
     fn read_stream(&mut self, number: Number) -> Result<(Offset, Vec<Event>), Finding> {
         let end = self.world.now() + REST_MAX;
         let mut said = "it does not hold what the others hold".to_owned();
         while self.world.now() < end {
-            // It may just have begun again from a snapshot, and have less than all of them.
+            // The node may have just restarted from a snapshot, and may not have all events yet.
             self.until(REST_MAX, Run::agrees)?;
             let shown = self.fleet.machine(number).map(|machine| machine.shown.clone());
             if let Some(cluster) = shown.and_then(|shown| shown.lock().cluster.clone()) {
@@ -181,7 +183,7 @@ impl Run {
         }
     }
 
-    /// Every index that the ledger has gives the rows that are there, each once.
+    /// Checks that each of the ledger's indexes contains every row exactly once.
     fn check_indexes(&mut self) -> Result<(), Finding> {
         let Some(cluster) = self.any_cluster() else {
             return Ok(());
@@ -213,7 +215,7 @@ impl Run {
         Ok(())
     }
 
-    /// The keys of a table of the ledger, as a node has them.
+    /// Reads the keys of a ledger table or index from a node.
     fn keys(&mut self, cluster: &Arc<dyn Cluster>, table: String) -> Result<Vec<Bytes>, Finding> {
         let (cluster, name) = (cluster.clone(), table.clone());
         let read = Read::Scan {
@@ -241,27 +243,28 @@ impl Run {
         ending::check_registers(&history)
     }
 
-    /// The node that a client would ask.
+    /// Returns any serving node of the cluster that serves the clients.
     pub(super) fn any_cluster(&self) -> Option<Arc<dyn Cluster>> {
         self.fleet
             .of_cluster(self.serving().unwrap_or(FIRST))
             .find_map(|machine| machine.shown.lock().cluster.clone())
     }
 
-    /// Numbers of all nodes of the cluster that serves, but those that it goes on without.
+    /// Returns the numbers of the serving cluster's nodes, except those that were removed.
     fn members(&self) -> Vec<Number> {
         let serving = self.fleet.of_cluster(self.serving().unwrap_or(FIRST));
         let numbers = serving.map(|machine| machine.number);
         numbers.filter(|number| !self.removed.contains(number)).collect()
     }
 
-    /// Numbers of all nodes.
+    /// Returns the numbers of all nodes.
     pub(super) fn numbers(&self) -> Vec<Number> {
         self.fleet.machines.iter().map(|machine| machine.number).collect()
     }
 }
 
-/// Whether the members that the log names are those of the Raft group (etcd #13196, #19557 and #20793: two records that went apart).
+/// Returns whether the catalog's members match the Raft configuration. In etcd, two such records have diverged (etcd
+/// #13196, #19557 and #20793).
 fn has_one_membership(machine: &Machine) -> bool {
     let Some(cluster) = machine.shown.lock().cluster.clone() else {
         return false;
@@ -286,7 +289,7 @@ fn as_stored(event: &EventRecord) -> Event {
     }
 }
 
-/// From its first event on, and which that is.
+/// Reads the whole stream, and returns its start offset and its events.
 async fn whole_stream(cluster: Arc<dyn Cluster>) -> Result<(Offset, Vec<Event>), ReadError> {
     let mut start = Offset(0);
     let mut all: Vec<Event> = Vec::new();

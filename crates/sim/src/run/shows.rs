@@ -1,4 +1,5 @@
-//! What scripts wait for and print. What is printed holds no index and no time, so that it stays as a record.
+//! The conditions that scripts wait for, and the output of `show`. The output contains no indexes or times, so that
+//! recordings stay stable.
 
 use machine::{Catalog, TimeMs};
 use seachange::commands::status;
@@ -9,11 +10,11 @@ use crate::oracles::watch::Finding;
 use crate::script::{Condition, Topic};
 use crate::world::{Nanos, SECOND};
 
-/// How long the operator's `status` may take.
+/// The time limit for the operator's `status` command.
 const STATUS_MAX: Nanos = 70 * SECOND;
 
 impl Run {
-    /// Whether what a script waits for has come.
+    /// Returns whether a condition that a script waits for is met.
     pub(super) fn is_met(&self, condition: &Condition) -> bool {
         let status = |who| self.who(who).and_then(|number| self.fleet.machine(number)?.status());
         match condition {
@@ -43,7 +44,7 @@ impl Run {
         }
     }
 
-    /// Prints something.
+    /// Returns the output lines for a `show` statement.
     pub(super) fn show(&mut self, topic: &Topic) -> Result<Vec<String>, Finding> {
         let lines = match topic {
             Topic::Versions => self.of_each(|catalog| {
@@ -112,7 +113,7 @@ impl Run {
         Ok(lines)
     }
 
-    /// The highest term that any node knows.
+    /// Returns the highest term of any node.
     pub(super) fn term(&self) -> machine::Term {
         let statuses = self
             .numbers()
@@ -135,7 +136,7 @@ impl Run {
         })
     }
 
-    /// The stage and blockers of an application's last change.
+    /// Returns the stage and blockers of an application's last change.
     fn last_change(&self, application: &str) -> Option<(String, Vec<String>)> {
         let catalog = self.any_cluster()?.catalog();
         let mut upgrades = catalog.upgrades();
@@ -148,7 +149,7 @@ impl Run {
     }
 }
 
-/// Numbers are left out of what is recorded: they change with anything.
+/// Replaces each number with `#`, because numbers change with almost any edit and would make recordings unstable.
 pub(super) fn without_numbers(text: &str) -> String {
     let mut out = String::new();
     for letter in text.chars() {

@@ -15,7 +15,7 @@ pub(super) struct Triggers {
     scheduled: Vec<Scheduled>,
     /// Whether each expected step of a change had been reached at the last check, by cluster.
     pub held: BTreeMap<(Event, Number), bool>,
-    /// The event that the script waits for; none once it has happened.
+    /// The event that the script is waiting for, or `None` once it has happened.
     awaited: Option<Event>,
     /// The node of the event that the running act reacts to, or else of the last awaited event.
     pub that: Option<Number>,
@@ -25,9 +25,9 @@ pub(super) struct Triggers {
 
 struct Scheduled {
     at: Nanos,
-    /// The event that it reacts to.
+    /// The event that triggered the act.
     cause: Option<Event>,
-    /// The node that `that` means in it.
+    /// The node to which `that` refers in the act.
     that: Option<Number>,
     act: Act,
 }
@@ -109,7 +109,8 @@ impl Run {
         }
     }
 
-    /// Gives the nodes of the first cluster names that do not change with the leader. Without a leader, no node has one.
+    /// Assigns stable ranks to the first cluster's nodes, with the current leader first. If there is no leader, no node
+    /// gets a rank.
     pub(super) fn mark(&mut self) -> Option<()> {
         self.triggers.marked.clear();
         let leader = self.fleet.leader(FIRST)?;

@@ -8,7 +8,7 @@ use crate::script::Script;
 use crate::workloads::Target;
 use crate::world::{Dice, Host};
 
-/// The first of the workloads' machines.
+/// The host number of the first workload's machine.
 const HOST_FIRST: u8 = 90;
 /// Operations that each workload must complete after the faults have ended.
 const PROGRESS: u64 = 3;

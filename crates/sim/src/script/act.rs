@@ -5,16 +5,16 @@ use super::write::Seconds;
 use crate::fleet::Number;
 use crate::world::{FileKind, Nanos};
 
-/// One of the nodes.
+/// A selector for one node. It is resolved when the action runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
-    /// The one of that number.
+    /// The node with this number.
     Node(Number),
-    /// Whoever leads then.
+    /// The current leader.
     Leader,
-    /// The first that runs and does not lead then.
+    /// The first running node that is not the leader.
     Follower,
-    /// Whoever leads the other cluster then.
+    /// The current leader of the second cluster.
     LeaderBeside,
     /// The node of the event that an `on` reacts to, or that the last `await` ended with.
     That,
@@ -22,142 +22,140 @@ pub enum Who {
     Marked(Number),
 }
 
-/// A part of what lies on a node's disk.
+/// A category of files on a node's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Area {
-    /// The log.
     Log,
-    /// The state's rows.
     State,
-    /// The streams.
     Streams,
-    /// The snapshots.
     Snapshots,
 }
 
-/// Whose connections.
+/// One of a node's listening ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Port {
-    /// Of other nodes.
+    /// The port for connections from other nodes.
     Peers,
-    /// Of clients.
+    /// The port for connections from clients.
     Clients,
 }
 
-/// Something that happens to the cluster: the whole menu of faults, the operator's acts among them.
+/// A fault or an operator action that a script can perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Act {
-    /// A process is killed; nothing that it wrote is lost.
+    /// Kills the process. None of its writes are lost.
     Kill(Who),
-    /// A machine loses its power; what was not synced may be lost, and nobody is told.
+    /// Cuts the machine's power. Unsynced writes may be lost, and peers are not notified.
     Power(Who),
-    /// A machine loses its power in the middle of one of the next so many writes and syncs.
+    /// Cuts the machine's power during one of its next `n` writes and syncs.
     Die(Who, u64),
-    /// A process is started.
+    /// Starts the process.
     Start(Who),
-    /// A process is asked to stop: it hands over and drains.
+    /// Shuts the process down gracefully: it transfers leadership and drains its connections.
     Stop(Who),
-    /// A process is held as by SIGSTOP.
+    /// Suspends the process, as SIGSTOP does.
     Pause(Who),
-    /// It goes on.
+    /// Resumes a suspended process.
     Resume(Who),
-    /// Between a wake and its step there are up to so many milliseconds; 0: as usual.
+    /// Delays each task by up to this many milliseconds between its wakeup and its poll. 0 restores normal scheduling.
     Slow(Who, u64),
-    /// Nothing comes from one node to another.
+    /// Blocks all traffic from the first node to the second.
     Cut(Who, Who),
-    /// Entries of the log do not get from one node to another; votes, heartbeats and all else do.
+    /// Blocks log entries from the first node to the second. Votes, heartbeats and other messages still arrive.
     Withhold(Who, Who),
-    /// All is well on that link again.
+    /// Clears all faults on the link from the first node to the second.
     Mend(Who, Who),
-    /// So many pieces in a thousand are lost on the way from one node to another, and sent again later.
+    /// Drops this many packets per thousand from the first node to the second. Dropped packets are retransmitted later.
     Lossy(Who, Who, u64),
-    /// The way from one node to another takes up to so many milliseconds, each piece another time.
+    /// Delays each packet from the first node to the second by a random time of up to this many milliseconds.
     Latency(Who, Who, u64),
     /// Everything from one node to another arrives this many milliseconds late.
     Delay(Who, Who, u64),
     /// Only the responses on append streams from one node to another arrive this many milliseconds late.
     DelayAcks(Who, Who, u64),
-    /// A round trip between any two nodes takes so many milliseconds, or up to a fifth more, and one piece in a hundred is lost.
+    /// Sets the round-trip time between all nodes to this many milliseconds, plus up to 20% jitter, and drops 1% of
+    /// packets.
     Apart(u64),
-    /// The connections that there are between two nodes hang; new ones work.
+    /// Stalls the existing connections between two nodes. New connections work.
     Hang(Who, Who),
-    /// Clients do not reach a node any more; the other nodes do.
+    /// Makes the node unreachable for clients, but not for other nodes.
     Shut(Who),
-    /// What was sent to a node long ago, on one connection, comes once more.
+    /// Replays the data that was sent to the node on one earlier connection.
     Repeat(Who, Port),
-    /// A disk is so many times as slow.
+    /// Slows the disk down by this factor.
     DiskSlow(Who, u32),
-    /// So many bytes are left on a disk.
+    /// Limits the disk's free space to this many bytes.
     DiskFull(Who, u64),
     /// No sync of one kind of file ends within this many milliseconds. The rest of the disk works.
     Stall(Who, FileKind, u64),
-    /// Syncs of a disk fail.
+    /// Makes syncs of the disk fail.
     SyncFails(Who),
-    /// A disk is sound again.
+    /// Clears all faults of the disk.
     DiskSound(Who),
-    /// A bit flips in a file.
+    /// Flips one bit in a file.
     Flip(Who, Area),
-    /// A part of what lies on the disk of a node that does not run is removed.
+    /// Deletes one category of files from the disk of a stopped node.
     Remove(Who, Area),
-    /// A machine's date is off by so many milliseconds.
+    /// Offsets the machine's wall clock by this many milliseconds.
     Date(Who, i64),
-    /// The operator brings in a version, and finalizes it at once or not.
+    /// Upgrades an application to a version. If the flag is set, the upgrade is finalized immediately.
     Upgrade(String, u32, bool),
-    /// The operator brings in a version, whose module is replaced by another one on the way.
+    /// Upgrades an application to a version whose module is replaced by a different module while the upgrade is in
+    /// progress.
     Replaced(String, u32),
-    /// The operator takes the last change of an application back.
+    /// Reverts the application's latest change.
     Revert(String),
-    /// The operator brings in a version that goes back by itself unless it is confirmed within so many seconds.
+    /// Upgrades an application, with an automatic revert unless the upgrade is confirmed within this many seconds.
     UpgradeUnlessConfirmed(String, u32, u64),
-    /// The operator brings in a version once so many commands were rehearsed on it.
+    /// Upgrades an application after this many commands have been rehearsed on the new version.
     UpgradeOnceRehearsed(String, u32, u64),
-    /// The operator lets the last change of an application switch whatever its rehearsal found.
+    /// Allows the application's latest change to switch regardless of its rehearsal results.
     Approve(String),
-    /// The operator lets the last change of an application stay.
+    /// Confirms the application's latest change, so that it is not reverted automatically.
     Confirm(String),
-    /// The operator finalizes it.
+    /// Finalizes the application's latest change.
     Finalize(String),
-    /// The operator gives it up.
+    /// Aborts the application's latest change.
     Abort(String),
-    /// Somebody sends a command at which the program fails, on every node.
+    /// Sends a command that makes apply fail on every node.
     Poison,
-    /// From now on the operator skips every entry that nodes stand before because the program fails there.
+    /// From now on, skips every entry at which nodes are parked because apply failed.
     Skip,
-    /// Somebody begins to follow the ledger's accounts, and keeps a copy of them.
+    /// Starts a client that follows the feed of the ledger's accounts and maintains a copy of them.
     Watch,
-    /// The operator lets go of the events that the consumer has read.
+    /// Trims the events that the consumer has read.
     Trim,
-    /// The operator asks a node for a snapshot, as a backup does.
+    /// Requests a snapshot from the node, as a backup does.
     Snapshot(Who),
-    /// The operator lets a node read its disk again.
+    /// Makes the node verify the data on its disk.
     Verify(Who),
-    /// The operator orders a node that has stopped to take everything from the others.
+    /// Orders a stopped node to rebuild its data from the other members.
     Rebuild(Who),
-    /// From its next start on, a node runs a binary that knows levels up to that one.
+    /// From its next start on, the node runs a binary that supports levels up to this one.
     Binary(Who, u16),
-    /// The operator raises the cluster's level by one.
+    /// Raises the first cluster's level by one.
     Raise,
-    /// The same, of the other cluster.
+    /// Raises the second cluster's level by one.
     RaiseBeside,
-    /// A further node joins.
+    /// Starts a new node that joins the cluster.
     Join,
-    /// A further node joins, and follows without a vote.
+    /// Starts a new node that joins the cluster as a learner.
     Follow,
-    /// The operator names all that are to vote.
+    /// Plans a membership change to exactly these voters.
     Vote(Vec<Number>),
-    /// The operator gives a further node a vote that does not run yet.
+    /// Plans a membership change that adds a voter that has not started yet.
     Expect,
-    /// The operator gives up the change of the members that is under way.
+    /// Aborts the membership change that is in progress.
     GiveUp,
-    /// The operator has a node lead.
+    /// Transfers leadership to the node.
     Lead(Who),
-    /// The operator says that a node is about to be stopped.
+    /// Drains the node in preparation for a shutdown.
     Drain(Who),
-    /// All that lies on the disk of a node that does not run is gone: it joins anew under its name.
+    /// Erases the disk of a stopped node. The node then joins again under the same name.
     Wipe(Who),
-    /// A copy is taken of all that lies on the disk of a node that does not run.
+    /// Saves a copy of a stopped node's disk.
     Copy(Who),
-    /// That copy takes the place of what lies there now.
+    /// Replaces the node's disk with the saved copy.
     PutBack(Who),
     /// A node restarts: from that copy if the leader knows it to hold more entries than the copy does, and normally otherwise.
     PutBackIfDetectable(Who),
@@ -165,25 +163,27 @@ pub enum Act {
     Restart(Who, u64),
     /// From the node's next start on, compiling a module takes this many milliseconds.
     CompileTime(Who, u64),
-    /// Nothing comes from one of the two clusters to the other.
+    /// Partitions the two clusters from each other.
     Part,
-    /// The operator has the other cluster follow all that the first one has.
+    /// Makes the second cluster migrate and follow all data of the first cluster.
     Migrate,
-    /// The operator has the cluster take over that does not serve; the other one stops for so many milliseconds at most.
+    /// Starts a takeover by the cluster that is not serving. The serving cluster holds requests for at most this many
+    /// milliseconds.
     Switch(u64),
-    /// The operator has the first cluster serve again, since the other one is lost.
+    /// Makes the first cluster serve again because the second cluster is lost.
     Reopen,
-    /// The operator gives a setting of the cluster a value.
+    /// Sets a cluster setting.
     Set(String, u64),
-    /// The operator lets the cluster go on from what a node holds that does not run, without all others.
+    /// Recovers the cluster from the data of one stopped node, without the other members.
     Recover(Who),
-    /// The operator stops every node, and lets the cluster go on without those, if a majority is gone with them and nothing is lost.
+    /// Stops every node and recovers the cluster without the listed nodes, provided that quorum is lost with them and
+    /// that no data is lost.
     RecoverWithout(Vec<Number>),
     /// The operator stops every node, recovers from the founder even if it lags, and replaces the other nodes with empty ones.
     RecoverFounder,
     /// A client starts to open sessions continuously.
     OpenSessions,
-    /// Every fault ends, and every node runs.
+    /// Clears all faults and starts every stopped node.
     Heal,
     /// Additional clients, each of which stays with one node. At each node, every second client writes and the rest read.
     Burst {
@@ -196,9 +196,9 @@ pub enum Act {
     },
     /// Records the current leader and the other nodes for [`Who::Marked`].
     Mark,
-    /// Performs an act once, right after the next such event.
+    /// Performs an action once, right after the next such event.
     On(Event, Box<Act>),
-    /// Performs an act after a delay.
+    /// Performs an action after a delay.
     After(Nanos, Box<Act>),
 }
 
@@ -217,7 +217,7 @@ impl fmt::Display for Who {
 }
 
 impl Area {
-    /// In scripts.
+    /// Returns the keyword used in scripts.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -228,12 +228,12 @@ impl Area {
         }
     }
 
-    /// All of them.
+    /// All variants.
     pub const ALL: [Area; 4] = [Area::Log, Area::State, Area::Streams, Area::Snapshots];
 }
 
 impl Port {
-    /// In scripts.
+    /// Returns the keyword used in scripts.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -292,7 +292,7 @@ impl fmt::Display for Act {
 }
 
 impl Act {
-    /// Writes an act that is not a fault.
+    /// Writes an action that is not a fault.
     fn write_operation(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Act::Upgrade(name, version, false) => write!(out, "upgrade {name} {version}"),

@@ -5,15 +5,15 @@ use client::wire::Stage;
 use super::{Act, Area, Condition, Port, Script, Statement, Topic, Who};
 use crate::world::{FileKind, Nanos, SECOND};
 
-/// A line that is none.
+/// A syntax error in a script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {text:?} is refused: {why}")]
 pub struct Error {
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The line.
+    /// The text of the line.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason why the line is invalid.
     pub why: String,
 }
 

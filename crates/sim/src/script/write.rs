@@ -3,7 +3,7 @@ use std::fmt;
 use super::{Condition, Script, Statement, Topic};
 use crate::world::Nanos;
 
-/// Seconds with three places, as far as they are needed.
+/// Formats a duration as seconds, with up to three decimal places and no trailing zeros.
 pub(super) struct Seconds(pub Nanos);
 
 impl fmt::Display for Seconds {

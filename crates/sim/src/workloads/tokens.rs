@@ -224,7 +224,7 @@ impl<'c> Administrator<'c> {
         Ok(())
     }
 
-    /// Sends commands and linearizable reads with a token, and checks how each is answered.
+    /// Sends commands and linearizable reads with a token, and checks each response.
     async fn probe(&self, token: &Token) -> Result<(), Finding> {
         for _ in 0..PROBES {
             let request = match self.context.below(2) {

@@ -1,4 +1,5 @@
-//! The state's rows over a simulated disk: in memory, and as a journal of batches in one file, read back at the start.
+//! A state backend for the simulated disk. Rows are held in memory and persisted in a single journal of batches, which
+//! is replayed at startup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use parking_lot::Mutex;
 use store::state::{Backend, Error, MemoryBackend, View, Write};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Length and hash before each batch.
+/// The size of the header before each batch: a 4-byte length and an 8-byte hash.
 const HEAD_BYTES: usize = 12;
 
-/// Rows in memory that a simulated disk keeps.
+/// In-memory rows, persisted in a journal on a simulated disk.
 pub struct JournalBackend {
     rows: MemoryBackend,
     directory: PathBuf,
@@ -23,10 +24,11 @@ pub struct JournalBackend {
 }
 
 impl JournalBackend {
-    /// Opens the journal in `directory`, which is made if need be. A last batch that is not whole was never acknowledged.
+    /// Opens the journal in `directory`, creating it if necessary. An incomplete last batch was never acknowledged, and
+    /// is discarded.
     ///
     /// # Errors
-    /// The disk fails, or a batch before the last is not what was written.
+    /// Fails on an I/O error, or if a batch other than the last is corrupt.
     pub fn open(disk: &Arc<dyn Disk>, directory: &Path) -> Result<JournalBackend, Error> {
         let failed = |error: std::io::Error| store_error(directory, &error);
         let path = directory.join("journal");
@@ -79,7 +81,7 @@ fn damaged(directory: &Path, at: usize) -> Error {
     }
 }
 
-/// The whole batch that begins there.
+/// Returns the batch at offset `at` if it is complete and its hash matches.
 fn batch_at(bytes: &[u8], at: usize) -> Option<&[u8]> {
     let head = bytes.get(at..at + HEAD_BYTES)?;
     let (length, hash) = head.split_at(4);

@@ -9,21 +9,21 @@ use environment::{BoxFuture, Clock, Moment};
 
 use super::{Event, Key, Nanos, World};
 
-/// Milliseconds since the Unix epoch at which the world begins: 2026-01-01.
+/// The wall-clock time at which the simulation starts (2026-01-01), in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 
-/// The clock of one machine: it may run fast or slow, and what it takes for the date may be off.
+/// The clock of one machine. It can drift, and its wall-clock time can be offset.
 #[derive(Clone)]
 pub struct NodeClock {
     world: World,
-    /// Parts in a million by which it runs fast, or slow where they are below zero.
+    /// The drift in parts per million. A positive value makes the clock run fast, and a negative value slow.
     drift_ppm: i64,
-    /// Milliseconds by which its date is off.
+    /// The offset of the wall-clock time, in milliseconds.
     date_off_ms: Arc<AtomicI64>,
 }
 
 impl NodeClock {
-    /// A clock that runs fast by so many parts in a million.
+    /// Creates a clock that runs fast by `drift_ppm` parts per million.
     #[must_use]
     pub fn new(world: World, drift_ppm: i64) -> NodeClock {
         NodeClock {
@@ -33,7 +33,7 @@ impl NodeClock {
         }
     }
 
-    /// Lets the date jump, by milliseconds from the true one.
+    /// Sets the offset of the wall clock from the true time.
     pub fn set_date_off(&self, milliseconds: i64) {
         self.date_off_ms.store(milliseconds, Ordering::Relaxed);
     }
@@ -42,7 +42,7 @@ impl NodeClock {
         scaled(world, 1_000_000 + self.drift_ppm, 1_000_000)
     }
 
-    /// The world's time at which this clock shows that, or a little later.
+    /// Converts a local time to the world's time, rounding up.
     fn global(&self, local: Nanos) -> Nanos {
         scaled(local, 1_000_000, 1_000_000 + self.drift_ppm).saturating_add(1)
     }
@@ -81,7 +81,7 @@ pub(super) fn sleep_until(world: &World, deadline: Nanos) -> BoxFuture<'static, 
 struct Sleep {
     world: World,
     deadline: Nanos,
-    /// Of the wake in the queue.
+    /// The key of the queued wakeup event.
     key: Option<Key>,
 }
 

@@ -1,6 +1,8 @@
-/// Chance with a seed: splitmix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014).
+/// A seeded random number generator: splitmix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators",
+/// 2014).
 ///
-/// Each use has dice of its own, split off by name, so that one more throw in one place changes nothing in another.
+/// Each component derives its own generator by name, so that an additional draw in one component does not affect the
+/// others.
 #[derive(Debug, Clone)]
 pub struct Dice(u64);
 
@@ -13,7 +15,7 @@ fn mix(value: u64) -> u64 {
 }
 
 impl Dice {
-    /// Dice for one use of a seed.
+    /// Derives a generator from a seed and the name of the component that uses it.
     #[must_use]
     pub fn new(seed: u64, use_for: &str) -> Dice {
         let name = use_for
@@ -22,56 +24,56 @@ impl Dice {
         Dice(name)
     }
 
-    /// Dice of their own for one of several of the same use.
+    /// Derives an independent generator for one numbered instance of a component.
     #[must_use]
     pub fn split(&self, number: u64) -> Dice {
         Dice(mix(self.0 ^ mix(number.wrapping_add(STEP))))
     }
 
-    /// Sixty-four random bits.
+    /// Returns 64 random bits.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(STEP);
         mix(self.0)
     }
 
-    /// A number below `bound`; 0 when there is none.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.draw().checked_rem(bound).unwrap_or(0)
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Whether something happens that happens `times` in a thousand.
+    /// Returns `true` with a probability of `times` in 1000.
     pub fn per_mille(&mut self, times: u64) -> bool {
         self.below(1000) < times
     }
 
-    /// A place among `count`; 0 when there is none.
+    /// Returns an index below `count`, or 0 if `count` is 0.
     pub fn index(&mut self, count: usize) -> usize {
         usize::try_from(self.below(count as u64)).unwrap_or(0)
     }
 
-    /// Dice of their own, whose throws depend on how often these were thrown before.
+    /// Derives an independent generator from the next draw, so its sequence depends on the number of earlier draws.
     pub fn fork(&mut self) -> Dice {
         Dice(self.draw())
     }
 
-    /// Puts them in another order.
+    /// Shuffles the slice in place.
     pub fn shuffle<T>(&mut self, all: &mut [T]) {
         for at in (1..all.len()).rev() {
             all.swap(at, self.index(at + 1));
         }
     }
 
-    /// Heads or tails.
+    /// Returns a random boolean.
     pub fn flip(&mut self) -> bool {
         self.below(2) == 0
     }
 
-    /// One of them.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
         all.get(self.index(all.len()))
     }

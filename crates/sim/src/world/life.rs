@@ -1,4 +1,4 @@
-//! One run of one process: what all its tasks have in common, and its end.
+//! An incarnation: one run of one process, with the state that its tasks share.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,16 +10,15 @@ use super::worker::{self, Worker};
 use super::{Dice, Event, LifeState, NodeClock, SimDisk, SimNetwork, TaskId, World};
 use crate::world::network::{Host, HostNetwork};
 
-/// Tells lives apart.
+/// The unique id of an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LifeId(pub u64);
 
-/// One run of one process.
+/// One run of one process, from its start to its exit or crash.
 #[derive(Clone)]
 pub struct Life {
-    /// Which.
     pub id: LifeId,
-    /// Everything that it reaches outside its memory.
+    /// The process's clock, tasks, randomness, network and disk.
     pub environment: Environment,
     ended: Arc<AtomicBool>,
     tasks: Arc<LifeTasks>,
@@ -72,22 +71,21 @@ impl System for NoSystem {
     }
 }
 
-/// What a life begins with.
+/// The resources with which a process starts.
 pub struct Birth<'a> {
-    /// Where it runs.
+    /// The host on which the process runs.
     pub host: Host,
-    /// Its chance.
+    /// The process's random number generator.
     pub dice: Dice,
-    /// Its machine's clock.
+    /// The host's clock.
     pub clock: NodeClock,
-    /// Its machine's disk.
+    /// The host's disk.
     pub disk: &'a SimDisk,
-    /// The network.
     pub network: &'a SimNetwork,
 }
 
 impl Life {
-    /// Begins a life.
+    /// Starts a new incarnation.
     #[must_use]
     pub fn begin(world: &World, birth: Birth<'_>) -> Life {
         let id = world.new_life();
@@ -117,7 +115,8 @@ impl Life {
         }
     }
 
-    /// Ends it at once, wherever its tasks are. What it had open is the caller's to close.
+    /// Kills the process immediately, dropping its tasks at their current await points. The caller must close its
+    /// connections and release its locks.
     pub fn end(&self) {
         if !self.ended.load(Ordering::Relaxed) {
             let workers = std::mem::take(&mut *self.tasks.workers.lock());
@@ -131,14 +130,14 @@ impl Life {
         self.world.end_life(self.id);
     }
 
-    /// From now on its tasks do not run.
+    /// Suspends all tasks of the process.
     pub fn hold(&self) {
         self.world.with_life(self.id, |state| {
             state.held.get_or_insert_default();
         });
     }
 
-    /// Its tasks run again.
+    /// Resumes the suspended tasks.
     pub fn release(&self) {
         let waiting = self.world.with_life(self.id, |state| state.held.take());
         for task in waiting.flatten().unwrap_or_default() {
@@ -146,13 +145,13 @@ impl Life {
         }
     }
 
-    /// Between a wake and the step that it leads to there are at most so many nanoseconds.
+    /// Sets the longest delay between a wakeup and the resulting poll, in nanoseconds.
     pub fn set_lag(&self, lag_max: u64) {
         self.world.with_life(self.id, |state| state.lag_max = lag_max);
     }
 }
 
-/// Between a wake and its step, on a machine that has nothing else to do.
+/// The longest delay between a wakeup and the resulting poll on an idle machine, in nanoseconds.
 const LAG_MAX: u64 = 3_000;
 
 impl World {
@@ -194,7 +193,7 @@ impl World {
             .collect();
         let tasks: Vec<_> = ended.iter().filter_map(|task| core.tasks.remove(task)).collect();
         drop(core);
-        // What is dropped may wake others, and close its connections.
+        // Dropping a task can wake other tasks and close connections, so `core` must be unlocked first.
         drop(tasks);
         drop(state);
     }

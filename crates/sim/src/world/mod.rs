@@ -1,8 +1,9 @@
-//! The simulated world: one thread, one clock, and every wait an event in one queue.
+//! The simulated world: a single thread, a single clock, and one event queue that contains every pending wakeup.
 //!
-//! Each task belongs to a life: one run of one process. Killing a life drops all its tasks, wherever they wait. A task that
-//! uses the disk runs ahead of the world's clock for as long as the disk would have taken: what it does afterwards, in the
-//! same step, happens that much later. Storage workers wait for their syncs instead, so that a crash can interrupt one.
+//! Each task belongs to an incarnation, which is one run of one process. Killing an incarnation drops all of its tasks
+//! at their current await points. A task that uses the disk runs ahead of the world's clock by the simulated duration
+//! of the I/O, so everything that it does later in the same step is delayed by that duration. Storage workers wait for
+//! their syncs instead, so that a crash can interrupt a sync.
 
 mod backend;
 mod clock;
@@ -33,7 +34,7 @@ pub use life::{Birth, Life, LifeId};
 pub use network::{Farewell, Host, Link, Message, SimNetwork};
 pub use trace::Trace;
 
-/// Nanoseconds of simulated time since its beginning.
+/// Simulated time, in nanoseconds since the start of the run.
 pub type Nanos = u64;
 /// One second.
 pub const SECOND: Nanos = 1_000_000_000;
@@ -42,7 +43,7 @@ pub const MILLISECOND: Nanos = 1_000_000;
 /// One microsecond.
 pub const MICROSECOND: Nanos = 1_000;
 
-/// What a step of a task takes, at least and at most.
+/// The minimum and maximum simulated duration of one poll of a task.
 const STEP_COST: (Nanos, Nanos) = (300, 2 * MICROSECOND);
 
 /// A simulated world. Clones share it.
@@ -57,7 +58,8 @@ struct Inner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TaskId(u64);
 
-/// When something happens; of what happens at once, chance decides the order.
+/// The position of an event in the queue: its time, a random number that orders simultaneous events, and a unique
+/// sequence number.
 type Key = (Nanos, u64, u64);
 
 enum Event {
@@ -68,16 +70,17 @@ enum Event {
 
 struct Core {
     now: Nanos,
-    /// How far the task that runs is ahead of `now`.
+    /// The time by which the running task is ahead of `now`.
     ahead: Nanos,
-    /// How far its clock is set back, because it has already waited for a sync that it has yet to call.
+    /// The time by which the running task's clock is set back, because the task has already waited for a sync that it
+    /// has not called yet.
     behind: Nanos,
     numbers: u64,
     dice: Dice,
     queue: BTreeMap<Key, Event>,
     tasks: BTreeMap<TaskId, Task>,
     lives: BTreeMap<LifeId, LifeState>,
-    /// Panics that reached a task's edge.
+    /// The messages of panics that unwound out of a task.
     panics: Vec<String>,
     steps: u64,
 }
@@ -85,20 +88,20 @@ struct Core {
 struct Task {
     life: LifeId,
     name: &'static str,
-    /// Absent while it runs.
+    /// `None` while the task is being polled.
     future: Option<BoxFuture<'static, ()>>,
     waker: Waker,
-    /// A run of it is in the queue, or kept back.
+    /// Whether a poll of the task is queued, or is deferred because its process is paused.
     due: bool,
-    /// Its thread is busy until then.
+    /// The time until which the task's thread is busy.
     free_at: Nanos,
 }
 
 struct LifeState {
     environment: Option<Arc<Environment>>,
-    /// Between a wake and the step that it leads to, at most.
+    /// The longest delay between a wakeup and the resulting poll.
     lag_max: Nanos,
-    /// Stopped for a while, as by SIGSTOP; with the tasks that wait for it to go on.
+    /// `Some` while the process is paused, as if by SIGSTOP. Contains the tasks to poll when it resumes.
     held: Option<Vec<TaskId>>,
 }
 
@@ -116,7 +119,7 @@ impl Wake for TaskWaker {
 }
 
 impl World {
-    /// A world of that seed.
+    /// Creates an empty world with the given seed.
     #[must_use]
     pub fn new(seed: u64, trace: Trace) -> World {
         World(Arc::new(Inner {
@@ -136,7 +139,7 @@ impl World {
         }))
     }
 
-    /// The time, as the task that runs has it.
+    /// Returns the current time as seen by the running task.
     #[must_use]
     pub fn now(&self) -> Nanos {
         let core = self.0.core.lock();
@@ -147,7 +150,7 @@ impl World {
         self.0.core.lock().behind = time;
     }
 
-    /// The task that runs has waited for so long without giving way.
+    /// Advances the running task's clock by `time`, as if the task had blocked without yielding.
     pub fn spend(&self, time: Nanos) {
         self.0.core.lock().ahead += time;
     }
@@ -164,24 +167,24 @@ impl World {
         self.0.trace.lock().add_numbers(now, label, numbers);
     }
 
-    /// Looks at the trace.
+    /// Calls a closure with the trace.
     pub fn with_trace<R>(&self, look: impl FnOnce(&Trace) -> R) -> R {
         look(&self.0.trace.lock())
     }
 
-    /// Steps of tasks so far.
+    /// Returns the number of task polls so far.
     #[must_use]
     pub fn steps(&self) -> u64 {
         self.0.core.lock().steps
     }
 
-    /// Panics that reached a task's edge, once.
+    /// Returns and clears the messages of panics that unwound out of a task.
     #[must_use]
     pub fn take_panics(&self) -> Vec<String> {
         std::mem::take(&mut self.0.core.lock().panics)
     }
 
-    /// Forgets all that is still to happen, so that nothing holds on to anything.
+    /// Drops all pending events, tasks and incarnations, which breaks their reference cycles.
     pub fn clear(&self) {
         let mut core = self.0.core.lock();
         let left = (
@@ -193,12 +196,13 @@ impl World {
         drop(left);
     }
 
-    /// Does something at a time.
+    /// Schedules `call` to run at time `at`.
     pub fn call_at(&self, at: Nanos, call: impl FnOnce(&World) + Send + 'static) {
         self.0.core.lock().insert(at, Event::Call(Box::new(call)));
     }
 
-    /// Lets the next thing happen, if it happens before `end`, and gives the life and name of the task that was run.
+    /// Processes the next event if it is due before `end`. If the event polls a task, returns the task's incarnation
+    /// and name.
     pub fn step(&self, end: Nanos) -> Step {
         let mut core = self.0.core.lock();
         let Some(entry) = core.queue.first_entry() else {
@@ -267,7 +271,7 @@ impl World {
         let free_at = core.now + core.ahead + cost;
         let name = core.tasks.get(&id).map_or("a task", |task| task.name);
         let rest = match polled {
-            // Its life may have ended meanwhile.
+            // The task's process may have been killed during the poll.
             Ok(Poll::Pending) => match core.tasks.get_mut(&id) {
                 Some(task) => {
                     task.future = Some(future);
@@ -287,7 +291,7 @@ impl World {
             }
         };
         drop(core);
-        // What is dropped may wake others.
+        // Dropping the future can wake other tasks, which locks `core`.
         drop(rest);
         self.0.core.lock().ahead = 0;
     }
@@ -312,7 +316,7 @@ impl World {
         core.insert(at, Event::Run(id));
     }
 
-    /// Starts a task of a life; nothing when the life has ended.
+    /// Starts a task in an incarnation. Does nothing if the incarnation has ended.
     fn spawn(&self, life: LifeId, name: &'static str, future: BoxFuture<'static, ()>) {
         let mut core = self.0.core.lock();
         if !core.lives.contains_key(&life) {
@@ -349,14 +353,14 @@ impl Core {
     }
 }
 
-/// What a step did.
+/// The result of [`World::step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// There is nothing to do before the end.
+    /// No event is due before the end time.
     Nothing,
-    /// A task of that life and name ran.
+    /// The task with this incarnation and name was polled.
     Ran(LifeId, &'static str),
-    /// Something else happened.
+    /// An event was processed without polling a task.
     Other,
 }
 

@@ -2,18 +2,18 @@ use std::fmt::{self, Write};
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// What happened, line by line: the same seed twice must give the same lines.
+/// The event trace of a run. Two runs with the same seed must produce identical traces.
 pub struct Trace {
-    /// Of all lines so far.
+    /// The running hash of all lines.
     hash: Xxh3,
     lines: u64,
-    /// The lines themselves, if they are wanted.
+    /// The text of all lines, if it is retained.
     kept: Option<String>,
     line: String,
 }
 
 impl Trace {
-    /// A trace of which only the hash is kept, or every line.
+    /// Creates an empty trace. If `keep` is false, only the hash is retained.
     #[must_use]
     pub fn new(keep: bool) -> Trace {
         Trace {
@@ -36,7 +36,8 @@ impl Trace {
         }
     }
 
-    /// Adds a line of a label and numbers. For frequent events: it is formatted only if the lines are kept.
+    /// Adds a line that consists of a label and numbers. This is cheap enough for frequent events, because the line is
+    /// formatted only if the text is retained.
     pub fn add_numbers(&mut self, now: u64, label: [&str; 2], numbers: &[u64]) {
         self.hash.update(&now.to_le_bytes());
         for number in numbers {
@@ -48,13 +49,13 @@ impl Trace {
         }
     }
 
-    /// The hash of all lines, and how many there were.
+    /// Returns the hash and the number of all lines.
     #[must_use]
     pub fn sum(&self) -> (u64, u64) {
         (self.hash.digest(), self.lines)
     }
 
-    /// The lines, if they were kept.
+    /// Returns the text of the trace, or an empty string if it is not retained.
     #[must_use]
     pub fn text(&self) -> &str {
         self.kept.as_deref().unwrap_or_default()

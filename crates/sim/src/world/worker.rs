@@ -30,7 +30,7 @@ pub(super) struct Worker {
     disk: SimDisk,
     kind: FileKind,
     task: BoxFuture<'static, ()>,
-    /// Ends with the sync in progress.
+    /// A timer that completes when the sync in progress does.
     sync: Option<BoxFuture<'static, ()>>,
     /// The time at which that sync began.
     began: Nanos,

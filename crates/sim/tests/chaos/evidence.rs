@@ -1,4 +1,4 @@
-//! What lies on the nodes once all is over.
+//! Reads the state of the nodes after the run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,20 +13,20 @@ use crate::load::{Load, read_register};
 use crate::nodes::Nodes;
 use crate::plan::NODES;
 
-/// How long the nodes may take to become equal once all is well.
+/// The time that the nodes may take to converge after all faults are cleared.
 const SETTLE_MAX: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(50);
 const ROWS_MAX: usize = 1000;
 
-/// What one node shows.
+/// The ledger's data as read from one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
     pub transfers: Vec<Event>,
-    /// Cents by account.
+    /// Balances in cents, by account.
     pub balances: BTreeMap<String, i64>,
 }
 
-/// An event of `ledger.transfers`, at its offset.
+/// An event of `ledger.transfers`, with its offset.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 pub struct Event {
     #[serde(skip)]
@@ -35,7 +35,7 @@ pub struct Event {
     pub from: String,
     pub to: String,
     pub amount: i64,
-    /// Of version 2 only.
+    /// Present only in events of version 2.
     pub fee: Option<i64>,
 }
 
@@ -51,7 +51,8 @@ enum Balance {
     Shape2 { amount: i64 },
 }
 
-/// Waits until all nodes have applied the same entries with the same result. Nothing may be sent meanwhile.
+/// Waits until all nodes have applied the same entries and have the same digest. Clients must not send requests in the
+/// meantime.
 pub async fn settle(nodes: &Nodes, environment: &Environment) -> anyhow::Result<Vec<Status>> {
     let deadline = environment.clock.now() + SETTLE_MAX;
     loop {
@@ -75,7 +76,7 @@ pub async fn settle(nodes: &Nodes, environment: &Environment) -> anyhow::Result<
     }
 }
 
-/// Looks at one node, past its proxy.
+/// Reads the ledger directly from one node, bypassing its proxy.
 pub async fn look(nodes: &Nodes, number: usize) -> anyhow::Result<Shown> {
     let admin = nodes.admin_of(number)?;
     Ok(Shown {

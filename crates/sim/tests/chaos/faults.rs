@@ -1,4 +1,4 @@
-//! Carries out a plan, and says what it does when.
+//! Executes a fault plan, and logs each step with its time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,16 +10,17 @@ use crate::links::Flow;
 use crate::nodes::Nodes;
 use crate::plan::{Fault, NODES, Plan, Step, Target};
 
-/// Whoever does the harm, and what of it was done.
+/// The fault injector.
 pub struct Faults {
     pub nodes: Nodes,
     pub environment: Environment,
     pub begun: Moment,
-    /// How often each kind was done, by its name.
+    /// The number of injected faults, by name.
     pub done: BTreeMap<String, u32>,
 }
 
-/// How long a leader is waited for where one is to be hit; without one, the first node is.
+/// The time to wait for a leader when a fault targets it. If there is still no leader, the fault targets the first
+/// node.
 const LEADER_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(20);
 
@@ -29,7 +30,7 @@ impl Faults {
         println!("{:7.2} s  {text}", since.as_secs_f64());
     }
 
-    /// Carries out steps until `time` has passed and every kind of fault has come, and takes back all harm.
+    /// Executes steps until `time` has passed and every kind of fault has occurred, then clears all faults.
     pub async fn carry_out(&mut self, plan: &Plan, time: Duration) -> anyhow::Result<()> {
         let end = self.environment.clock.now() + time;
         for (number, step) in plan.steps.iter().enumerate() {
@@ -107,7 +108,7 @@ impl Faults {
             Fault::FillDiskAndKill => {
                 node.kill()?;
                 self.fill_disk(true)?;
-                // It waits for room before it serves.
+                // The node waits for free disk space before it serves.
                 self.nodes.nodes[victim].spawn()?;
             }
         }
@@ -123,7 +124,7 @@ impl Faults {
             }
             Fault::Pause => self.nodes.nodes[victim].resume(),
             Fault::StallClients => {
-                // What was held is lost.
+                // Discard the data that was buffered during the stall.
                 self.nodes.links.reset_clients(victim);
                 self.nodes.links.open_all();
             }
@@ -149,7 +150,7 @@ impl Faults {
         }
     }
 
-    /// Takes every harm back.
+    /// Clears all faults, and waits until every node serves.
     async fn heal(&mut self) -> anyhow::Result<()> {
         self.nodes.links.open_all();
         self.empty_disk()?;

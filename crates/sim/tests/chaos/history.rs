@@ -1,27 +1,27 @@
-//! What the clients did and what they were told.
+//! The history of client requests and their results.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use sim::oracles::linearizable::Operation;
 
-/// What its client was told of a command.
+/// The outcome of a command, as its client observed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Acknowledged(Balances),
-    /// Declined, or surely not done.
+    /// The command was refused, or is known not to have been applied.
     NothingDone(String),
     Unknown(String),
 }
 
-/// What a transfer's reply says: both balances after it.
+/// The reply to a transfer: both balances after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 pub struct Balances {
     pub from: i64,
     pub to: i64,
 }
 
-/// One transfer, with the time in microseconds.
+/// One transfer. Times are in microseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transfer {
     pub id: String,
@@ -33,13 +33,13 @@ pub struct Transfer {
     pub outcome: Outcome,
 }
 
-/// All of it.
+/// The history of all clients.
 #[derive(Debug, Default)]
 pub struct History {
     pub transfers: Mutex<Vec<Transfer>>,
-    /// What was asked of each key, and answered.
+    /// The operations on each register, by key.
     pub registers: Mutex<BTreeMap<String, Vec<Operation>>>,
-    /// Why commands and reads failed, with how often.
+    /// The number of failed commands and reads, by cause.
     pub failures: Mutex<BTreeMap<String, u64>>,
 }
 

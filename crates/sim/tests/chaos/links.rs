@@ -1,30 +1,30 @@
-//! What may pass from whom to whom.
+//! The state of the proxied links between nodes and clients.
 
 use tokio::sync::watch;
 
 use crate::plan::{NODES, Way};
 
-/// Who sends first on a connection.
+/// The initiator of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
     Node(usize),
-    /// A client, or a node that passes a client's request on.
+    /// A client, or a node that forwards a client's request.
     Client,
-    /// A node that has no id yet: it is joining.
+    /// A joining node, which has no id yet.
     Nobody,
 }
 
-/// What passes on a link.
+/// The treatment of traffic on a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
     Open,
-    /// Nothing is read and nothing is lost: as with a network that drops every packet for a while.
+    /// Traffic is stalled but not lost, as on a network that drops every packet for a while.
     Held,
-    /// Connections end, and new ones end at once.
+    /// Existing connections are closed, and new ones are closed immediately.
     Cut,
 }
 
-/// How one link is, and how often its connections were ended.
+/// The state of one link, and the number of times that its connections were reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Link {
     pub flow: Flow,
@@ -33,10 +33,10 @@ pub struct Link {
 
 type Table = [[Link; NODES + 2]; NODES];
 
-/// All links, by who is called and who calls.
+/// All links, indexed by destination and then by caller.
 pub struct Links(watch::Sender<Table>);
 
-/// One link as a connection sees it.
+/// A connection's subscription to the state of one link.
 #[derive(Clone)]
 pub struct Watched {
     table: watch::Receiver<Table>,
@@ -76,7 +76,7 @@ impl Links {
         self.each_peer_link(node, way, |link| link.flow = flow);
     }
 
-    /// Ends the connections between a node and its peers.
+    /// Resets the connections between a node and its peers.
     pub fn reset_peers(&self, node: usize) {
         self.each_peer_link(node, Way::Both, |link| link.resets += 1);
     }
@@ -94,13 +94,13 @@ impl Links {
         });
     }
 
-    /// Holds what passes between a node and the clients.
+    /// Stalls the traffic between a node and the clients.
     pub fn hold_clients(&self, node: usize) {
         self.0
             .send_modify(|table| table[node][Caller::Client.column()].flow = Flow::Held);
     }
 
-    /// Ends the connections between a node and the clients.
+    /// Resets the connections between a node and the clients.
     pub fn reset_clients(&self, node: usize) {
         self.0
             .send_modify(|table| table[node][Caller::Client.column()].resets += 1);
@@ -120,7 +120,8 @@ impl Watched {
         self.table.borrow_and_update()[self.to][self.from]
     }
 
-    /// Ends when any link has changed since [`Watched::now`]. Nobody changes links once the table is gone.
+    /// Waits until any link has changed since the last call to [`Watched::now`]. Never completes after the table is
+    /// dropped.
     pub async fn changed(&mut self) {
         if self.table.changed().await.is_err() {
             std::future::pending::<()>().await;

@@ -1,4 +1,4 @@
-//! Clients that write and read all the while.
+//! Clients that write and read continuously during the run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,25 +15,27 @@ use sim::world::Dice;
 
 use crate::history::{History, Outcome, Transfer};
 
-/// Accounts, and what each begins with: so much that no transfer is refused for want of it.
+/// The number of accounts.
 pub const ACCOUNTS: usize = 20;
+/// The initial balance of each account. It is large enough that no transfer is refused for insufficient funds.
 pub const OPENED_WITH: i64 = 1_000_000;
 const PAYERS: usize = 6;
 const WRITERS: usize = 4;
-/// Of each kind.
+/// The number of readers per protocol.
 const READERS: usize = 3;
-/// Commands that share a client, and so its session and its connection.
+/// The number of writers that share one client, and therefore its session and connection.
 const SHARING: usize = 3;
-/// For how long a request is tried. The one outlasts most faults, so that commands are repeated; the other does not, so that
-/// outcomes become unknown.
+/// Request deadlines. The first outlasts most faults, which causes retries. The second does not, which causes unknown
+/// outcomes.
 const DEADLINES: [Duration; 2] = [Duration::from_secs(5), Duration::from_millis(600)];
-/// Between two requests of one of them: enough is asked without taking the machine from the nodes.
+/// The pause between two requests of one task. It provides enough load without starving the nodes of CPU time.
 const PACE: Duration = Duration::from_millis(10);
-/// Keys written at one time; and for how long, so that no history grows past what can be checked.
+/// The number of keys that are written concurrently.
 const KEYS: usize = 4;
+/// The time after which new keys are used, so that each key's history stays short enough to check.
 const KEYS_FOR: Duration = Duration::from_secs(2);
 
-/// The world as the clients know it.
+/// The load generator and the state that its tasks share.
 #[derive(Clone)]
 pub struct Load {
     pub addresses: Vec<String>,
@@ -46,7 +48,7 @@ pub fn account(number: usize) -> String {
     format!("account-{number:02}")
 }
 
-/// What a register holds: the row's document is the value as a JSON string.
+/// Reads a register. The row's document is the register's value as a JSON string.
 pub async fn read_register(admin: &Admin, key: &str) -> Result<Option<String>, Error> {
     match admin.get_row("bench", "values", key, Consistency::Linearizable).await {
         Ok(answer) => Ok(Some(value_of(&answer.row.document))),
@@ -56,15 +58,15 @@ pub async fn read_register(admin: &Admin, key: &str) -> Result<Option<String>, E
 }
 
 fn value_of(document: &[u8]) -> String {
-    // What is no such string nobody has written: as a value it is one that no order explains.
+    // No client writes a document that is not a JSON string, so the fallback value fails the linearizability check.
     serde_json::from_slice(document).unwrap_or_else(|_| format!("{document:?}"))
 }
 
-/// How a reader reads.
+/// The protocol that a reader uses.
 enum Reader {
-    /// Over HTTP, from one node: a follower answers with what its leader confirms.
+    /// HTTP, against one fixed node. A follower confirms the read with its leader.
     Http(Admin),
-    /// Over the framed protocol, from the leader.
+    /// The binary client protocol, against the leader.
     Frames(Client),
 }
 
@@ -92,7 +94,7 @@ impl Load {
         Ok(())
     }
 
-    /// Runs until it is over and the last answer has come.
+    /// Runs until the stop flag is set and all outstanding requests have completed.
     pub async fn run(&self, dice: &mut Dice) -> anyhow::Result<()> {
         let (mut payers, mut writers, mut readers) = (Vec::new(), Vec::new(), Vec::new());
         let mut client = self.client("0", DEADLINES[0])?;
@@ -123,7 +125,7 @@ impl Load {
         Client::connect(self.environment.clone(), options)
     }
 
-    /// Microseconds.
+    /// Returns the current time in microseconds.
     pub fn now(&self) -> u64 {
         u64::try_from(self.environment.clock.now().0.as_micros()).unwrap_or(u64::MAX)
     }
@@ -162,7 +164,7 @@ impl Load {
         }
     }
 
-    /// A key of those that are written now. It has the sixteen bytes that the application takes for one.
+    /// Returns one of the keys that are currently in use. Keys are 16 bytes long, as the application requires.
     fn key(&self, dice: &mut Dice) -> String {
         let round = self.environment.clock.now().0.as_millis() / KEYS_FOR.as_millis();
         format!("{round:08}-{:07}", dice.index(KEYS))
@@ -183,7 +185,7 @@ impl Load {
             let returned = match result {
                 Ok(reply) if reply.outcome == CommandOutcome::Applied => Some(self.now()),
                 Err(error) if may_be_done(&error) => None,
-                // Surely not done: a value that is read all the same is one that nobody wrote.
+                // The write was not applied. If a reader sees its value anyway, the linearizability check fails.
                 Ok(_) | Err(_) => continue,
             };
             let operation = Operation {
@@ -208,7 +210,7 @@ impl Load {
                     };
                     self.history.operation(&key, operation);
                 }
-                // A read without an answer says nothing.
+                // A failed read does not constrain the history.
                 Err(error) => self.history.failed("read", &error),
             }
         }

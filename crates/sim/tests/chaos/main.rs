@@ -1,12 +1,12 @@
-//! Three real nodes, as processes, under real load, while they are killed, stopped and terminated, cut off and filled up;
-//! and what must hold of what their clients were told.
+//! Chaos test: runs three real node processes under load while they are killed, paused, terminated, partitioned and run
+//! out of disk space, then checks the results that the clients observed.
 //!
-//! The plan of a run comes from a seed. What real processes make of it differs from run to run, so a failure is read from
-//! what the test prints: what was done when, and how the nodes' logs end. In the environment:
+//! A seed determines the fault plan, but real processes are not deterministic. To diagnose a failure, read the test's
+//! output, which has the timeline of faults and the tail of each node's log. Environment variables:
 //!
-//! - `CHAOS_SEED`: which plan. The default stays the same.
-//! - `CHAOS_SECONDS`: for how long there are faults. Start, settling and checking come on top.
-//! - `CHAOS_KEEP`: leave the nodes' directories, for looking at them.
+//! - `CHAOS_SEED`: selects the plan. The default is fixed.
+//! - `CHAOS_SECONDS`: the duration of fault injection. Startup, convergence and checks take additional time.
+//! - `CHAOS_KEEP`: retains the nodes' directories for inspection.
 
 mod evidence;
 mod faults;
@@ -29,7 +29,7 @@ use run::Settings;
 
 const SEED: u64 = 1;
 const SECONDS: u64 = 40;
-/// For all that comes on top of the faults, building not among it.
+/// The time allowed for everything other than fault injection, excluding the build.
 const REST_MAX: Duration = Duration::from_secs(300);
 
 fn number_of(variable: &str, otherwise: u64) -> u64 {

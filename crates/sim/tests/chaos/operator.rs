@@ -1,4 +1,4 @@
-//! What an operator does while all of it goes on: installs, upgrades, and takes the upgrade back.
+//! The operator's actions during the run: install applications, upgrade one, and revert the upgrade.
 
 use std::time::Duration;
 
@@ -10,16 +10,17 @@ use seachange::package::{Package, PlanOptions};
 
 use crate::nodes::application;
 
-/// The operator of one cluster. Gives up after a time, since a cluster that never takes a change is a failure too.
+/// The operator of one cluster. Its operations time out, because a cluster that never accepts a change has also failed
+/// the test.
 #[derive(Clone)]
 pub struct Operator {
     admin: Admin,
     environment: Environment,
 }
 
-/// For one call: short, so that a node that does not answer is left for another.
+/// The deadline of one call. It is short, so that the client soon moves on from an unresponsive node.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// For one change to come to a stage, whatever goes on. Without a node it waits for that node, by design.
+/// The time that a change may take to reach a stage despite faults. By design, a change waits for a node that is down.
 const CHANGE_MAX: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(100);
 
@@ -32,7 +33,8 @@ impl Operator {
         })
     }
 
-    /// Changes an application to a version and waits until that answers; gives the change's id.
+    /// Upgrades an application to the version in `directory`, and waits until that version is active. Returns the id of
+    /// the change.
     pub async fn change(&self, directory: &str, finalize: bool) -> anyhow::Result<u64> {
         let package = Package::read(&application(directory), false)?;
         let (name, version) = (package.manifest.application.clone(), package.manifest.version);
@@ -43,7 +45,7 @@ impl Operator {
         };
         loop {
             let planned = package.plan(&self.admin, &options).await;
-            // Whatever was answered, the list says what came of it: one planned without an answer is never planned twice.
+            // The response may have been lost, so consult the list of changes to avoid planning the same change twice.
             let changes = self.admin.changes().await.map(|list| list.changes).unwrap_or_default();
             let ours = |change: &&ChangeRecord| {
                 change.application == name && change.to == version && change.stage != Stage::Aborted
@@ -60,7 +62,7 @@ impl Operator {
         }
     }
 
-    /// Takes a change back and waits until that is done.
+    /// Reverts a change and waits until the revert is complete.
     pub async fn revert(&self, change: u64) -> anyhow::Result<()> {
         let deadline = self.environment.clock.now() + CHANGE_MAX;
         loop {
@@ -93,7 +95,7 @@ impl Operator {
         }
     }
 
-    /// All changes, as the cluster has them now.
+    /// Returns all of the cluster's changes.
     pub async fn changes(&self) -> Result<Vec<ChangeRecord>, Error> {
         Ok(self.admin.changes().await?.changes)
     }

@@ -1,49 +1,49 @@
-//! What is to happen, drawn from the seed before anything runs: the same seed gives the same plan, whatever the processes
-//! then make of it.
+//! The fault plan. It is generated from the seed before the run starts, so it does not depend on how the processes
+//! behave.
 
 use std::fmt;
 use std::time::Duration;
 
 use sim::world::Dice;
 
-/// The nodes of the cluster.
+/// The number of nodes in the cluster.
 pub const NODES: usize = 3;
 const LONGER: Duration = Duration::from_secs(4);
 
-/// Which of the bytes between peers are meant.
+/// The direction of the peer traffic that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// What the others send to the node, with its answers on the same connections.
+    /// Connections that other nodes open to the node, including its responses on them.
     Inbound,
-    /// What the node sends to the others.
+    /// Connections that the node opens to other nodes.
     Outbound,
     Both,
 }
 
-/// One kind of harm.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// SIGKILL; it is started again afterwards.
+    /// SIGKILL, followed by a restart.
     Kill,
-    /// SIGKILL for all at once: only what is on disk goes on.
+    /// SIGKILL for all nodes at once, so that only on-disk state survives.
     KillAll,
-    /// SIGTERM; it must end well, and is started again afterwards.
+    /// SIGTERM, followed by a restart. The node must exit successfully.
     Terminate,
     /// SIGSTOP, and SIGCONT afterwards.
     Pause,
-    /// Connections with its peers end, and none can be made.
+    /// Closes the node's peer connections and refuses new ones.
     Cut(Way),
-    /// Bytes between it and its peers are held, with the connections open.
+    /// Stalls the node's peer traffic, but leaves the connections open.
     Stall(Way),
-    /// Connections with its peers end once; new ones can be made at once.
+    /// Resets the node's peer connections once. New connections work immediately.
     Reset,
-    /// Bytes between it and the clients are held; then those connections end.
+    /// Stalls the node's client traffic, and then resets those connections.
     StallClients,
-    /// Its disk is filled to below its reserve.
+    /// Fills the node's disk until the free space is below its reserve.
     FillDisk,
-    /// Its disk is filled to the last byte.
+    /// Fills the node's disk completely.
     FillDiskWhole,
-    /// The same, and the node is killed and must start on the full disk.
+    /// Kills the node and fills its disk completely, so that it must restart on a full disk.
     FillDiskAndKill,
 }
 
@@ -70,7 +70,7 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
-    /// Every kind; each is drawn once before any is drawn again.
+    /// All kinds of faults. A plan uses each of them once before it repeats any.
     pub const ALL: [Fault; 15] = [
         Fault::Kill,
         Fault::KillAll,
@@ -104,41 +104,41 @@ impl Fault {
     }
 }
 
-/// Whom a fault hits.
+/// The node that a fault targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// Whoever leads at that moment.
+    /// The leader at the time of the fault.
     Leader,
     Node(usize),
 }
 
-/// One fault in time.
+/// One scheduled fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// How long all is well before it, counted from the end of the step before.
+    /// The fault-free time between the end of the previous step and this fault.
     pub after: Duration,
     pub fault: Fault,
     pub target: Target,
     pub lasts: Duration,
-    /// A node beside the first is killed in the middle of it, so that for a moment no majority is left.
+    /// Whether a second node is killed during the fault, so that the cluster briefly loses its quorum.
     pub beside: bool,
 }
 
-/// All that is to happen.
+/// The faults and operator actions of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// More than any run needs.
+    /// The faults, in order. There are more than the run needs.
     pub steps: Vec<Step>,
-    /// With so many of them every kind has come once.
+    /// The number of leading steps that cover every kind of fault.
     pub every_kind: usize,
-    /// When the upgrade is asked for, in thousandths of the time.
+    /// The time of the upgrade, in thousandths of the run's duration.
     pub upgrade_permille: u32,
-    /// When it is taken back.
+    /// The time of the revert, in thousandths of the run's duration.
     pub revert_permille: u32,
 }
 
 impl Plan {
-    /// The plan of a seed for a run of so long, with the disk of the node `small` small enough to be filled.
+    /// Generates a plan for a run of duration `time`. `small` is the node whose disk can be filled, if any.
     pub fn draw(dice: &mut Dice, time: Duration, small: Option<usize>) -> Plan {
         let upgrade = 100 + dice.index(400);
         let revert = upgrade + 200 + dice.index(750 - upgrade);
@@ -171,14 +171,15 @@ impl Plan {
 }
 
 impl Step {
-    /// Draws as much whatever the fault is, so that a machine that lacks one still has the others' plan.
+    /// Generates one step. It draws the same random numbers for every fault, so that a machine that must skip a fault
+    /// still gets the same plan otherwise.
     fn draw(dice: &mut Dice, fault: Fault, small: Option<usize>) -> Step {
         let after = Duration::from_millis(dice.between(200, 1200));
         let number = dice.index(NODES);
         let leader = dice.index(2) == 0;
         let short = Duration::from_millis(dice.between(100, 1200));
         let long = Duration::from_millis(dice.between(500, 2500));
-        // Past the time that a peer or a client waits for the other side before it gives a connection up.
+        // Occasionally exceed the timeout after which peers and clients abandon a connection.
         let longer = if dice.index(8) == 0 { long + LONGER } else { long };
         let beside = dice.index(6) == 0;
         let target = match (small, leader) {

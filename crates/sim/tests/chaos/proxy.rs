@@ -1,10 +1,11 @@
-//! Proxies in front of the nodes, each on a port that the node names as its own, so that links can be cut, held and reset.
+//! TCP proxies in front of the nodes. Each node advertises its proxies' ports as its own, so that the test can cut,
+//! stall and reset links.
 //!
-//! Not network namespaces: those need privileges that a developer's machine and most CI do not give, leave things behind
-//! when a test is killed, and cannot reset one connection. A proxy sees each connection's first frame, so it knows which
-//! peer is at the other end and can cut one direction alone. Nor is a port needed twice: a node that starts again takes
-//! any free one, and the proxy leads there. What a proxy cannot do is lose a packet in the middle of a stream; TCP would
-//! repeat it anyway.
+//! Network namespaces are not used: they need privileges that developer machines and most CI systems lack, they leak
+//! when a test is killed, and they cannot reset a single connection. A proxy reads the first frame of each connection,
+//! so it knows the calling peer and can cut one direction only. It also avoids reusing ports: a restarted node binds
+//! any free port, and the proxy forwards to it. A proxy cannot drop a packet in the middle of a stream, but TCP would
+//! retransmit that anyway.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::links::{Caller, Flow, Links, Watched};
 
-/// What a proxy stands in front of.
+/// The port of a node to which a proxy forwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Port {
     Peer,
@@ -25,7 +26,7 @@ pub enum Port {
     Http,
 }
 
-/// One proxy. It listens until the runtime ends.
+/// A proxy for one port. It listens until the runtime shuts down.
 pub struct Proxy {
     address: String,
     behind: Arc<Behind>,
@@ -36,16 +37,16 @@ struct Behind {
     port: Port,
     links: Arc<Links>,
     environment: Environment,
-    /// Where the node listens now; none while it does not run.
+    /// The node's current address, or `None` while it is not running.
     target: Mutex<Option<String>>,
 }
 
 const BUFFER_BYTES: usize = 64 << 10;
-/// In front of the first frame between peers.
+/// The length of the magic bytes before the first peer frame.
 const MAGIC_BYTES: usize = 8;
-/// In front of a frame's body: length, checksum, kind and id.
+/// The length of a frame header: length, checksum, kind and id.
 const FRAME_HEADER_BYTES: usize = 17;
-/// No hello has as many.
+/// An upper bound on the size of a hello frame.
 const HELLO_BYTES_MAX: usize = 4096;
 
 impl Proxy {
@@ -70,7 +71,7 @@ impl Proxy {
         Ok(Proxy { address, behind })
     }
 
-    /// What the node is to name as its address.
+    /// Returns the address that the node must advertise.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -81,7 +82,7 @@ impl Proxy {
 }
 
 impl Behind {
-    /// Carries one connection to its end. Both ends see it close when it fails anywhere.
+    /// Forwards one connection until it closes. A failure on either side closes both.
     async fn carry(&self, mut caller: Box<dyn Stream>) -> std::io::Result<()> {
         let (from, first) = match self.port {
             Port::Peer => read_hello(&mut caller).await?,
@@ -99,12 +100,12 @@ impl Behind {
         let (from_node, to_node) = tokio::io::split(node);
         let there = pump(first, from_caller, to_node, link.clone());
         let back = pump(Vec::new(), from_node, to_caller, link);
-        // One that fails takes the other along.
+        // If one direction fails, the other is cancelled.
         futures::future::try_join(there, back).await.map(|_| ())
     }
 }
 
-/// The first frame of a caller, with who it says that it is.
+/// Reads the hello frame of a peer connection. Returns the caller that it names, and the bytes that were read.
 async fn read_hello(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<(Caller, Vec<u8>)> {
     let mut first = vec![0; MAGIC_BYTES + 4];
     stream.read_exact(&mut first).await?;
@@ -114,7 +115,7 @@ async fn read_hello(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<(C
     first.resize(begin + length.min(HELLO_BYTES_MAX), 0);
     stream.read_exact(&mut first[begin..]).await?;
     let body = first.get(MAGIC_BYTES + FRAME_HEADER_BYTES..).unwrap_or_default();
-    // Ids are given in the order in which the nodes were started, from 1.
+    // Node ids are assigned in start order, beginning at 1.
     let number = sender_of(body)
         .ok()
         .and_then(|NodeId(id)| usize::try_from(id).ok()?.checked_sub(1));
@@ -128,7 +129,7 @@ fn sender_of(hello: &[u8]) -> Result<NodeId, codec::Error> {
     NodeId::decode(&mut reader)
 }
 
-/// Carries bytes one way as long as the link lets them pass.
+/// Copies bytes in one direction, subject to the state of the link.
 async fn pump(
     mut waiting: Vec<u8>,
     mut read: impl AsyncRead + Unpin,
@@ -159,7 +160,7 @@ async fn pump(
         }
         select_biased! {
             () = link.changed().fuse() => {}
-            // What is not written stays: a write that is given up has taken nothing.
+            // Unwritten bytes stay in the buffer. A cancelled write has written nothing.
             written = write.write(&waiting).fuse() => {
                 waiting.drain(..written?);
             }

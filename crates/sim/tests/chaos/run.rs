@@ -21,7 +21,7 @@ use crate::oracles;
 use crate::plan::{Fault, NODES, Plan};
 use crate::small_disk::SmallDisk;
 
-/// What one run is to be.
+/// The settings of one run.
 pub struct Settings {
     pub seed: u64,
     pub time: Duration,
@@ -29,11 +29,11 @@ pub struct Settings {
     pub program: PathBuf,
 }
 
-/// Commands acknowledged and reads answered for each second of faults, at least: a cluster that answers nothing tells no
-/// lies either.
+/// The minimum number of acknowledged commands and successful reads per second of fault injection. Without it, a
+/// cluster that never responds would pass every oracle.
 const ANSWERED_A_SECOND_MIN: u64 = 10;
 
-/// One run, from the first node's start to the last oracle's word.
+/// Performs one run, from starting the nodes to checking the oracles.
 pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result<()> {
     let mut dice = Dice::new(settings.seed, "chaos");
     let disk = match SmallDisk::make() {
@@ -74,12 +74,12 @@ pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result
     enough_happened(&faults, &load.history, settings.time)
 }
 
-/// What is wrong stands first, however much follows.
+/// Appends the tails of the nodes' logs to an error. The error comes first so that it is easy to find.
 fn with_logs(error: &anyhow::Error, nodes: &Nodes) -> anyhow::Error {
     anyhow::anyhow!("{error:#}\n{}", nodes.log_ends())
 }
 
-/// Load, faults and operator at once.
+/// Runs the load, the faults and the operator concurrently.
 async fn act(
     faults: &mut Faults,
     load: &Load,
@@ -120,7 +120,8 @@ async fn act(
     Ok(())
 }
 
-/// Every oracle; and each of the two that matter most must find a lie in this very history.
+/// Runs every oracle. Also verifies that the two most important ones detect a violation that is injected into this
+/// run's history.
 async fn judge(faults: &mut Faults, load: &Load, operator: &Operator) -> anyhow::Result<()> {
     let mut shown = Vec::new();
     for number in 0..NODES {
@@ -184,7 +185,7 @@ fn a_stale_read_would_be_found(registers: &mut BTreeMap<String, Vec<Operation>>)
     Ok(())
 }
 
-/// The run was worth its time.
+/// Checks that the run completed enough operations and injected every possible kind of fault.
 fn enough_happened(faults: &Faults, history: &History, time: Duration) -> anyhow::Result<()> {
     let transfers = history.transfers.lock();
     let acknowledged = transfers

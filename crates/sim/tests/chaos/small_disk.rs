@@ -8,30 +8,30 @@ use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, 
 
 /// Size of the small file system: enough for all that a node writes in a run.
 const SIZE: &str = "192m";
-/// Bytes that an almost full disk has left: below the reserve, and above its half, so that the node takes nothing from
-/// clients and everything from its leader.
+/// The free space on an almost full disk. It is below the reserve but above half of it, so that the node rejects client
+/// writes but still accepts entries from its leader.
 const ALMOST_FULL_BYTES: u64 = 12 << 20;
-/// What is written at once.
+/// The size of one write when filling the disk.
 const BLOCK_BYTES: usize = 1 << 20;
 
-/// A file system in memory that hangs nowhere in the tree: it is reached through this process's descriptor of it, and is
-/// gone with the last process that uses it, however this one ends.
+/// A tmpfs without a mount point. It is accessed through this process's file descriptor, and disappears with the last
+/// process that uses it, even if the test is killed.
 pub struct SmallDisk {
     mount: OwnedFd,
 }
 
 impl SmallDisk {
-    /// Makes one.
+    /// Creates the file system.
     ///
     /// # Errors
-    /// Why not; most often it takes more rights than this process has.
+    /// Fails if the tmpfs cannot be created, usually because the process lacks the privileges.
     pub fn make() -> std::io::Result<SmallDisk> {
         let kind = fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
         fsconfig_set_string(&kind, "size", SIZE)?;
         fsconfig_create(&kind)?;
         let mount = fsmount(&kind, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())?;
         let disk = SmallDisk { mount };
-        // Where /proc is not what it should be, that shows here and not in the middle of the run.
+        // If /proc is unusable, fail now instead of in the middle of the run.
         std::fs::create_dir(disk.data())?;
         Ok(disk)
     }
@@ -40,7 +40,7 @@ impl SmallDisk {
         PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), self.mount.as_raw_fd()))
     }
 
-    /// Where the node's data lies.
+    /// Returns the node's data directory.
     pub fn data(&self) -> PathBuf {
         self.root().join("data")
     }
@@ -49,7 +49,7 @@ impl SmallDisk {
         self.root().join("ballast")
     }
 
-    /// Fills it, down to a little or to nothing, and gives how many bytes are free then.
+    /// Fills the disk completely if `whole` is set, and almost completely otherwise. Returns the remaining free bytes.
     pub fn fill(&self, whole: bool, environment: &Environment) -> std::io::Result<u64> {
         let free = || environment.disk.free_bytes(&self.root());
         let left = if whole { 0 } else { ALMOST_FULL_BYTES };
@@ -67,7 +67,7 @@ impl SmallDisk {
         }
     }
 
-    /// Makes room again.
+    /// Frees the space that [`SmallDisk::fill`] used.
     pub fn empty(&self) -> std::io::Result<()> {
         match std::fs::remove_file(self.ballast()) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

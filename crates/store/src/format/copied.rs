@@ -1,5 +1,5 @@
-//! Whose log and snapshot a directory holds that is a copy for replay, and what the node said of its digest. A directory
-//! with such a file is no node's: nobody may serve from it.
+//! The marker file of a directory that is a copy for replay. It identifies the source node and records the digests that
+//! the node reported. Such a directory must never be used to run a node.
 
 use std::path::Path;
 
@@ -9,19 +9,18 @@ use machine::{ClusterId, Index, NodeId, StateDigest, record};
 use super::{COPIED, Error, whole};
 use crate::limits::COPIED_BYTES_MAX;
 
-/// Name of the file in a directory.
+/// The name of the marker file.
 pub const COPIED_FILE: &str = "copied";
 
-/// Whose log and snapshot it is.
+/// The source of a copy's log and snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Copied {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node that it was copied off.
+    /// The node that the data was copied from.
     pub node: NodeId,
     /// The last entry that was copied, which the node knew to be committed.
     pub last: Index,
-    /// What that node said of its digest.
+    /// The digests that the node reported.
     pub said: Vec<Said>,
 }
 record!(Copied {
@@ -31,17 +30,16 @@ record!(Copied {
     said
 });
 
-/// What a node said of its digest.
+/// A digest that a node reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Said {
-    /// As of which entry.
+    /// The index at which the digest was taken.
     pub index: Index,
-    /// The digest.
     pub digest: StateDigest,
 }
 record!(Said { index, digest });
 
-/// What the directory is a copy of; none when it is no copy.
+/// Reads the marker of `directory`. Returns `None` if the directory is not a copy.
 ///
 /// # Errors
 /// See [`Error`].
@@ -49,10 +47,10 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Copi
     whole::read(&COPIED, disk, &directory.join(COPIED_FILE), COPIED_BYTES_MAX)
 }
 
-/// Makes the directory a copy, durably.
+/// Durably marks `directory` as a copy.
 ///
 /// # Errors
-/// [`Error::Disk`].
+/// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, copied: &Copied) -> Result<(), Error> {
     whole::write(&COPIED, disk, &directory.join(COPIED_FILE), copied)
 }

@@ -1,50 +1,46 @@
 use std::path::PathBuf;
 
-/// Why a file is not what it should be.
+/// An error in reading or writing a file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A newer binary wrote it.
+    /// The file was written by a newer binary.
     #[error(
         "{} is a {what} of format {found}, and this binary knows formats up to {known}: start the newer binary that wrote it",
         file.display()
     )]
     Newer {
-        /// The file.
         file: PathBuf,
-        /// What it should be.
+        /// The expected kind of file.
         what: &'static str,
-        /// The number it carries.
+        /// The file's format number.
         found: u32,
-        /// The highest number known.
+        /// The highest supported format number.
         known: u32,
     },
-    /// It cannot be read as what it should be. What to do about it depends on whose file it is: a node's, a copy's, or one by
-    /// itself.
+    /// The file's contents are invalid. The remedy depends on whether the file belongs to a node, belongs to a copy, or
+    /// is standalone.
     #[error("{} cannot be read as a {what}: {detail}", file.display())]
     Unreadable {
-        /// The file.
         file: PathBuf,
-        /// What it should be.
+        /// The expected kind of file.
         what: &'static str,
-        /// What is wrong.
+        /// A description of the problem.
         detail: String,
     },
-    /// It belongs to another node or cluster.
+    /// The file belongs to another node or cluster.
     #[error("{} belongs to {found}, and this is {wanted}: the data directory of another node was given, or files were copied between nodes", file.display())]
     Foreign {
-        /// The file.
         file: PathBuf,
-        /// Whose it is.
+        /// The file's owner.
         found: String,
-        /// Whose it should be.
+        /// The expected owner.
         wanted: String,
     },
-    /// The disk failed.
+    /// An I/O error occurred.
     #[error("{}: {detail}", file.display())]
     Disk {
-        /// The file.
         file: PathBuf,
-        /// What the system said.
+        /// The operating system's error message.
         detail: String,
     },
 }

@@ -1,4 +1,4 @@
-//! The entry at which a node last failed through a fault of its own.
+//! The record of the last entry that a node failed to apply because of an internal error.
 
 use std::path::Path;
 
@@ -14,13 +14,13 @@ pub const FAULT_FILE: &str = "fault";
 /// An entry at which a node failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// Which.
+    /// The entry's index.
     pub index: Index,
-    /// How often it has stopped the node.
+    /// The number of times that the entry has stopped the node.
     pub stops: u64,
-    /// Which binary that was.
+    /// The version of the binary that failed.
     pub binary: String,
-    /// What it said the last time, for people.
+    /// The message of the last failure.
     pub reason: String,
 }
 record!(Fault {
@@ -30,7 +30,7 @@ record!(Fault {
     reason
 });
 
-/// What is noted in the data directory `directory`, if anything is.
+/// Reads the fault record of the data directory, if it has one.
 ///
 /// # Errors
 /// See [`Error`].
@@ -38,10 +38,10 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Faul
     whole::read(&FAULT, disk, &directory.join(FAULT_FILE), NOTES_BYTES_MAX)
 }
 
-/// Replaces what is noted, durably.
+/// Durably replaces the fault record.
 ///
 /// # Errors
-/// [`Error::Disk`].
+/// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, fault: &Fault) -> Result<(), Error> {
     whole::write(&FAULT, disk, &directory.join(FAULT_FILE), fault)
 }

@@ -11,25 +11,25 @@ use crate::limits::IDENTITY_BYTES_MAX;
 /// Name of the identity file in a data directory.
 pub const IDENTITY_FILE: &str = "identity";
 
-/// Whose a data directory is.
+/// The cluster and node that own a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredIdentity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node; zero as long as the cluster has not given one.
+    /// The node's id, or zero if the cluster has not yet assigned one.
     pub node: NodeId,
-    /// Drawn when the directory was made.
+    /// A random number that was generated when the directory was created.
     pub nonce: u64,
-    /// The highest level of what lies in the directory. A binary that does not know it could take that for damaged.
+    /// The highest level of any data in the directory. A binary that does not support this level could mistake the data
+    /// for corruption.
     pub level: Level,
 }
 
-/// As the first release reads and writes it, for what is of its level.
+/// The format of the first release, which is written for data of level 1.
 const IDENTITY_1: Format = Format { number: 1, ..IDENTITY };
 const BODY: usize = Format::PREFIX_BYTES;
 const CHECKSUM: usize = 4;
 
-/// The identity of the data directory `directory`; none when it has none yet.
+/// Reads the identity of the data directory. Returns `None` if it has none yet.
 ///
 /// # Errors
 /// See [`Error`].
@@ -68,10 +68,10 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Stor
     }))
 }
 
-/// Gives the data directory an identity, durably: after a crash it has the old or the new one.
+/// Atomically and durably replaces the identity of the data directory.
 ///
 /// # Errors
-/// [`Error::Disk`].
+/// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, identity: &StoredIdentity) -> Result<(), Error> {
     let path = directory.join(IDENTITY_FILE);
     let StoredIdentity {
@@ -93,7 +93,7 @@ pub fn write(disk: &(dyn Disk + 'static), directory: &Path, identity: &StoredIde
     })
 }
 
-/// Notes in the identity that data of that level will lie in the directory.
+/// Records in the identity file that the directory will contain data of `level`. The recorded level never decreases.
 ///
 /// # Errors
 /// See [`Error`].

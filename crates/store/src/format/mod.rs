@@ -1,7 +1,7 @@
-//! The numbers and magics of everything that lies on disk, in one place.
+//! The magic bytes and format numbers of all files on disk.
 //!
-//! Each file begins with eight bytes of magic and the number of its format, little-endian. A format that was ever
-//! released keeps its number and its reader for ever; a change of layout is a new number.
+//! Each file begins with eight magic bytes and its little-endian format number. A released format must remain readable
+//! under its number indefinitely, so a change of layout requires a new number.
 
 pub mod copied;
 mod error;
@@ -18,14 +18,14 @@ pub use error::Error;
 pub use identity::{IDENTITY_FILE, StoredIdentity};
 pub use notes::{NOTES_FILE, Notes, Repair};
 
-/// What a kind of file begins with.
+/// The identifying prefix of one kind of file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Format {
-    /// For people.
+    /// The name of the file kind in error messages.
     pub name: &'static str,
     /// The first eight bytes.
     pub magic: [u8; 8],
-    /// The number that this binary writes, and the highest that it reads.
+    /// The format number that this binary writes, which is also the highest that it reads.
     pub number: u32,
 }
 
@@ -41,7 +41,7 @@ pub const VOTE: Format = Format {
     magic: *b"SEAVOTE\n",
     number: 1,
 };
-/// The committed position that a node had seen.
+/// The last commit position that a node has seen.
 pub const COMMITTED: Format = Format {
     name: "committed position",
     magic: *b"SEACOMM\n",
@@ -59,13 +59,13 @@ pub const STREAM_SEGMENT: Format = Format {
     magic: *b"SEASTRM\n",
     number: 1,
 };
-/// Everything as of one index.
+/// A snapshot of the whole state at one index.
 pub const SNAPSHOT: Format = Format {
     name: "snapshot",
     magic: *b"SEASNAP\n",
     number: 1,
 };
-/// What a node must know before it can open anything else.
+/// The local metadata that a node must read before it opens any other file.
 pub const NOTES: Format = Format {
     name: "notes",
     magic: *b"SEANOTE\n",
@@ -77,20 +77,21 @@ pub const FAULT: Format = Format {
     magic: *b"SEAFAUL\n",
     number: 1,
 };
-/// Who a data directory belongs to. Number 1 is written for as long as nothing in it is of a later level than 1, so that a binary
-/// of the first release can be put back until then; afterwards it refuses to start.
+/// The identity of a data directory. Format 1 is written while the directory contains only data of level 1, so that a
+/// downgrade to the first release remains possible. That release refuses to start on format 2.
 pub const IDENTITY: Format = Format {
     name: "identity",
     magic: *b"SEAIDEN\n",
     number: 2,
 };
-/// Commands of an application with what came of them. Number 2 says who has sent them, and is written where anybody has said so.
+/// A recording of an application's commands and their outcomes. Format 2 adds the callers, and is written only if a
+/// command has an authenticated caller.
 pub const RECORDING: Format = Format {
     name: "recording",
     magic: *b"SEARECO\n",
     number: 2,
 };
-/// Whose log and snapshot a copy for replay holds.
+/// The marker of a copy for replay, which identifies the source of its log and snapshot.
 pub const COPIED: Format = Format {
     name: "note of a copy",
     magic: *b"SEACOPY\n",
@@ -98,10 +99,10 @@ pub const COPIED: Format = Format {
 };
 
 impl Format {
-    /// Bytes of magic and number.
+    /// The combined size of the magic and the format number.
     pub const PREFIX_BYTES: usize = 12;
 
-    /// Magic and number.
+    /// Returns the magic followed by the format number.
     #[must_use]
     pub fn prefix(&self) -> [u8; Self::PREFIX_BYTES] {
         let mut prefix = [0; Self::PREFIX_BYTES];
@@ -110,10 +111,11 @@ impl Format {
         prefix
     }
 
-    /// Whether `bytes`, the first of `file`, are of this format.
+    /// Checks that `bytes`, the start of `file`, have this format's prefix.
     ///
     /// # Errors
-    /// [`Error::Unreadable`] for other bytes, [`Error::Newer`] for a number that this binary does not know.
+    /// Returns [`Error::Newer`] if the format number is too high for this binary, and [`Error::Unreadable`] for any
+    /// other mismatch.
     pub fn check(&self, bytes: &[u8], file: &Path) -> Result<(), Error> {
         if bytes.len() < Self::PREFIX_BYTES || bytes[..8] != self.magic {
             return Err(self.unreadable(file, "it does not begin as one"));
@@ -133,7 +135,8 @@ impl Format {
         Ok(())
     }
 
-    /// Why the system gave nothing of `file`: a directory in its place is no failure of the disk.
+    /// Converts an I/O error on `file`. A directory in place of a file, or the reverse, counts as unreadable data
+    /// rather than as a disk failure.
     pub(crate) fn refused(&self, file: &Path, error: &std::io::Error) -> Error {
         match error.kind() {
             ErrorKind::IsADirectory | ErrorKind::NotADirectory => self.unreadable(file, error.to_string()),
@@ -144,7 +147,7 @@ impl Format {
         }
     }
 
-    /// An [`Error::Unreadable`] of this format.
+    /// Returns an [`Error::Unreadable`] for a file of this format.
     #[must_use]
     pub fn unreadable(&self, file: &Path, detail: impl Into<String>) -> Error {
         Error::Unreadable {

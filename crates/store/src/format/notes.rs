@@ -1,4 +1,5 @@
-//! The notes of a data directory: what a node must know before it can open anything else.
+//! The `notes` file of a data directory, which holds the local metadata that a node must read before it opens any other
+//! file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,16 +14,16 @@ use crate::limits::NOTES_BYTES_MAX;
 /// Name of the notes file in a data directory.
 pub const NOTES_FILE: &str = "notes";
 
-/// What a node must know before it can open anything else.
+/// The local metadata that a node must read before it opens any other file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Notes {
-    /// Which directory holds the state: it changes when a snapshot is installed.
+    /// The number of the directory that holds the state. It changes when a snapshot is installed.
     pub generation: u64,
-    /// What is to be done before the node can serve.
+    /// The repair that must complete before the node can serve.
     pub repair: Option<Repair>,
-    /// This node has forgotten entries that it had promised to keep: it must not vote before its log holds this one.
+    /// Set if the node has lost entries that it had acknowledged. It must not vote until its log contains this index.
     pub votes_from: Option<Index>,
-    /// The peer addresses of the other members, as last known, and that at which this node itself ran last.
+    /// The last known peer addresses of the other members, and the address that this node last used.
     pub peers: BTreeMap<NodeId, String>,
 }
 record!(Notes {
@@ -32,19 +33,19 @@ record!(Notes {
     peers
 });
 
-/// What is to be done before the node can serve.
+/// A repair that must complete before the node can serve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Repair {
-    /// 1: a snapshot has arrived and is to take the place of what is here.
+    /// A downloaded snapshot must replace the local data. Encoded as 1.
     Install,
-    /// 2: the state or the streams cannot be trusted.
+    /// The state or the streams cannot be trusted. Encoded as 2.
     Rebuild {
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// 3: nor can the log.
+    /// The log cannot be trusted either. Encoded as 3.
     RebuildAll {
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
 }
@@ -77,7 +78,7 @@ impl Codec for Repair {
     }
 }
 
-/// The notes of the data directory `directory`; empty ones when it has none yet.
+/// Reads the metadata of the data directory. Returns the default if the file does not exist yet.
 ///
 /// # Errors
 /// See [`Error`].
@@ -86,10 +87,10 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Notes, Erro
     Ok(notes.unwrap_or_default())
 }
 
-/// Replaces the notes, durably: after a crash there are the old or the new ones.
+/// Atomically and durably replaces the metadata.
 ///
 /// # Errors
-/// [`Error::Disk`].
+/// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, notes: &Notes) -> Result<(), Error> {
     whole::write(&NOTES, disk, &directory.join(NOTES_FILE), notes)
 }

@@ -1,5 +1,5 @@
-//! Files that are replaced as a whole: magic and format (12 bytes), one value in the machine's codec, and the CRC-32C of
-//! everything before.
+//! Small files that are replaced atomically. Each consists of the magic and format number (12 bytes), one value in the
+//! state machine's codec, and the CRC-32C of all preceding bytes.
 
 use std::path::Path;
 
@@ -8,10 +8,10 @@ use machine::codec::Codec;
 
 use super::{Error, Format};
 
-/// The value in a file; none when there is no file.
+/// Reads the value in a file. Returns `None` if the file does not exist.
 ///
 /// # Errors
-/// See [`Error`]; a file of more than `bytes_max` bytes is not read.
+/// See [`Error`]. A file larger than `bytes_max` is rejected without being read.
 pub fn read<T: Codec>(
     format: &Format,
     disk: &(dyn Disk + 'static),
@@ -35,10 +35,10 @@ pub fn read<T: Codec>(
     }
 }
 
-/// Replaces the file, durably: after a crash there is the old or the new one.
+/// Atomically and durably replaces the file.
 ///
 /// # Errors
-/// [`Error::Disk`].
+/// Returns [`Error::Disk`] on an I/O error.
 pub fn write(format: &Format, disk: &(dyn Disk + 'static), path: &Path, value: &impl Codec) -> Result<(), Error> {
     let mut bytes = format.prefix().to_vec();
     value.encode(&mut bytes);
@@ -47,7 +47,7 @@ pub fn write(format: &Format, disk: &(dyn Disk + 'static), path: &Path, value: &
         .map_err(|error| format.refused(path, &error))
 }
 
-/// Tests that whoever reads the file notices each flipped bit and each missing byte.
+/// Asserts that the reader rejects the file if a bit in any byte is flipped, or if the file is truncated at any length.
 #[cfg(test)]
 pub(super) fn every_wrong_byte_is_noticed(path: &Path, is_refused: impl Fn() -> bool) {
     let whole = std::fs::read(path).unwrap();

@@ -5,13 +5,13 @@ use machine::Index;
 
 use crate::format;
 
-/// Why the log cannot do what was asked.
+/// An error of a log operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file is foreign, newer than this binary, or unreadable as a whole.
+    /// A file belongs to another node, has a newer format, or is unreadable.
     #[error(transparent)]
     Format(#[from] format::Error),
-    /// What was once safe on disk is damaged.
+    /// Data that was durable has been corrupted.
     #[error(
         "{} is damaged at byte {offset}: {detail}; the log cannot be trusted from there on",
         file.display()
@@ -19,12 +19,12 @@ pub enum Error {
     Damaged {
         /// The segment.
         file: PathBuf,
-        /// Where in it, bytes.
+        /// The byte offset in the segment.
         offset: u64,
-        /// What is wrong.
+        /// A description of the problem.
         detail: String,
     },
-    /// A segment is gone.
+    /// A segment is missing.
     #[error(
         "the log in {} lacks the records from {from} to {to}: a segment was removed",
         directory.display()
@@ -32,28 +32,27 @@ pub enum Error {
     Missing {
         /// The log's directory.
         directory: PathBuf,
-        /// First index missing.
+        /// The first missing index.
         from: Index,
-        /// Last index missing.
+        /// The last missing index.
         to: Index,
     },
     /// The records were purged.
     #[error("record {index} was purged: the log begins at {first}")]
     Purged {
-        /// Asked for.
+        /// The requested index.
         index: Index,
-        /// The first there is.
+        /// The first index of the log.
         first: Index,
     },
-    /// The disk failed.
+    /// An I/O error occurred.
     #[error("{}: {source}", path.display())]
     Disk {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
         source: io::Error,
     },
-    /// Options that cannot be.
+    /// The options are invalid.
     #[error("the log's options cannot be used: {0}")]
     Options(String),
 }

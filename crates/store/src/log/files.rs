@@ -1,5 +1,5 @@
-//! The worker that makes segments ready ahead of time, lets the system forget full ones, and removes those that are no
-//! longer needed, so that none of it is ever part of a commit.
+//! The background worker that preallocates segments, evicts full segments from the page cache, and deletes purged ones.
+//! This keeps that work off the commit path.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use environment::{Disk, Environment, File};
 use super::segment;
 use crate::limits::LOG_PREPARE_STEP_BYTES;
 
-/// A file of zeros that the next segment will be written to.
+/// A zero-filled file for the next segment.
 pub(super) struct Prepared {
     pub sequence: u64,
     pub path: PathBuf,
@@ -24,7 +24,7 @@ enum Task {
     Remove(Vec<PathBuf>),
 }
 
-/// The worker's other end. Dropping it ends the worker.
+/// A handle to the worker. Dropping it stops the worker.
 pub(super) struct Files {
     tasks: mpsc::UnboundedSender<Task>,
     prepared: mpsc::UnboundedReceiver<io::Result<Prepared>>,
@@ -32,7 +32,8 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn start(environment: &Environment, directory: PathBuf, segment_bytes: u32) -> Files {
-        // Bounded by their use: at most one segment is asked for ahead, and removals are as many as purges.
+        // The channels are bounded in practice: at most one segment is requested in advance, and there is one removal
+        // per purge.
         let (tasks, mut queue) = mpsc::unbounded_channel();
         let (finished, prepared) = mpsc::unbounded_channel();
         let disk = environment.disk.clone();
@@ -41,7 +42,7 @@ impl Files {
                 match task {
                     Task::Prepare(sequence) => {
                         let result = prepare(&*disk, &directory, sequence, segment_bytes);
-                        // Nobody waits any more: the log is shutting down.
+                        // Sending fails only if the log is shutting down.
                         let _ = finished.send(result);
                     }
                     Task::Forget(file) => file.forget_copy(),
@@ -52,28 +53,28 @@ impl Files {
         Files { tasks, prepared }
     }
 
-    /// Asks for the segment of that number.
+    /// Requests the preallocation of the segment `sequence`.
     pub(super) fn prepare(&self, sequence: u64) {
-        // If the worker has ended, the next call of `prepared` says so.
+        // If the worker has exited, the next call to `prepared` reports that.
         let _ = self.tasks.send(Task::Prepare(sequence));
     }
 
-    /// Lets the system forget its copy of a segment that is full: the newest records are in the log's own memory, and the
-    /// next segment to be made takes the place of the copy. Memory that nobody had before is dear on a virtual machine.
+    /// Evicts a full segment from the page cache. The log caches the newest records itself, and the next segment can
+    /// reuse the freed pages. Touching new memory is expensive on a virtual machine.
     pub(super) fn forget(&self, file: Arc<dyn File>) {
-        // A hint: nothing is lost when the worker has ended.
+        // Eviction is only a hint, so it does not matter if the worker has exited.
         let _ = self.tasks.send(Task::Forget(file));
     }
 
-    /// Removes files, at some time.
+    /// Deletes files in the background.
     pub(super) fn remove(&self, paths: Vec<PathBuf>) {
         if !paths.is_empty() {
-            // What is not removed now will be when the log is opened next.
+            // If the worker has exited, the files are deleted when the log is next opened.
             let _ = self.tasks.send(Task::Remove(paths));
         }
     }
 
-    /// The segment asked for first.
+    /// Waits for the oldest requested segment.
     pub(super) async fn prepared(&mut self) -> io::Result<Prepared> {
         match self.prepared.recv().await {
             Some(result) => result,
@@ -81,7 +82,7 @@ impl Files {
         }
     }
 
-    /// Ends the worker once it has done what it was asked.
+    /// Stops the worker after it has finished its queued tasks.
     pub(super) async fn finish(mut self) {
         drop(self.tasks);
         while self.prepared.recv().await.is_some() {}
@@ -96,7 +97,7 @@ fn prepare(disk: &dyn Disk, directory: &Path, sequence: u64, segment_bytes: u32)
     while at < u64::from(segment_bytes) {
         let step = zeros.len().min((u64::from(segment_bytes) - at) as usize);
         file.write_all_at(&zeros[..step], at)?;
-        // Step by step: one large sync would make the commits that happen meanwhile wait behind it.
+        // Sync in steps, because one large sync would delay concurrent commits.
         file.sync_data()?;
         at += step as u64;
     }
@@ -108,7 +109,8 @@ fn prepare(disk: &dyn Disk, directory: &Path, sequence: u64, segment_bytes: u32)
     })
 }
 
-/// Oldest first. A failure is no reason to stop: what is left is removed when the log is opened next.
+/// Deletes segments, oldest first. Failures are only logged, because leftover files are deleted when the log is next
+/// opened.
 pub(super) fn remove(disk: &dyn Disk, directory: &Path, paths: &[PathBuf]) {
     for path in paths {
         if let Err(error) = disk.remove_file(path) {

@@ -4,16 +4,16 @@ use environment::measure::{Counter, Histogram, Rarely};
 use super::writer::Placed;
 use crate::limits::{LOG_SYNC_SLOW, SLOW_AGAIN};
 
-/// What the log's writer has counted and timed since the log was opened.
+/// The metrics of the log writer since the log was opened.
 #[derive(Debug)]
 pub struct LogMeasures {
-    /// One write of a round.
+    /// The duration of each round's write.
     pub write: Histogram,
-    /// One fdatasync of a round.
+    /// The duration of each round's `fdatasync`.
     pub sync: Histogram,
-    /// Records of a round.
+    /// The number of records in each round.
     pub round_records: Histogram,
-    /// Bytes written, frames included.
+    /// The number of bytes written, including frame headers.
     pub bytes: Counter,
     slow: Rarely,
 }
@@ -31,14 +31,14 @@ impl Default for LogMeasures {
 }
 
 impl LogMeasures {
-    /// Notes a round, which began to be written at `begun`, was written at `written` and durable at `synced`.
+    /// Records a round whose write started at `begun` and finished at `written`, and whose sync finished at `synced`.
     pub(super) fn round(&self, placed: &[Placed], bytes: usize, begun: Moment, written: Moment, synced: Moment) {
         self.write.time(written - begun);
         self.sync.time(synced - written);
         let records = placed.iter().filter(|placed| matches!(placed, Placed::Record(..)));
         self.round_records.size(records.count());
         self.bytes.add(bytes as u64);
-        // A slow disk is slow again and again: one line tells of many.
+        // A slow disk tends to stay slow, so the warning is rate-limited.
         if synced - written >= LOG_SYNC_SLOW
             && let Some(also) = self.slow.happened(synced)
         {

@@ -1,4 +1,4 @@
-//! What the log knows in memory: recent records, where the others lie, and how far everything has come.
+//! The log's in-memory state: the cache of recent records, the locations of all records, and the log's positions.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,16 +10,16 @@ use machine::{Index, Term};
 
 use super::{Error, Record};
 
-/// A segment and the records in it that still count.
+/// A segment and the locations of its live records.
 pub(super) struct Segment {
     pub path: PathBuf,
     pub file: Arc<dyn File>,
     pub salt: u32,
-    /// Bytes that hold frames.
+    /// The offset at which the frames end.
     pub end: u32,
-    /// Index of the record at the first offset.
+    /// The index of the record at `offsets[0]`.
     first: u64,
-    /// Where the records lie, one after the other.
+    /// The byte offsets of consecutive records.
     offsets: Vec<u32>,
 }
 
@@ -40,7 +40,7 @@ impl Segment {
     }
 }
 
-/// Records that were taken and are not yet durable, by the order in which they were taken.
+/// The index range of an accepted operation that is not yet durable. The range is empty for a truncation or a purge.
 struct Waiting {
     first: u64,
     next: u64,
@@ -51,39 +51,39 @@ pub(super) struct Extent {
     pub path: PathBuf,
     pub file: Arc<dyn File>,
     pub salt: u32,
-    /// Where to read from and to.
+    /// The byte range to read is `start..stop`.
     pub start: u32,
     pub stop: u32,
-    /// The records in it, with their offsets.
+    /// The index and byte offset of each record in the range.
     pub places: Vec<(Index, u32)>,
 }
 
-/// Where the next records are.
+/// The location of the next records to read.
 pub(super) enum Found {
-    /// Nowhere: there are no more.
+    /// There are no more records.
     Nothing,
-    /// In memory.
+    /// The records are cached.
     Records(Vec<Record>),
-    /// On disk.
+    /// The records must be read from disk.
     Extent(Extent),
 }
 
 pub(super) struct Memory {
     purged: Option<(Index, Term)>,
-    /// The index after the last record; none as long as there never was one.
+    /// The index after the last record, or `None` if the log has never had a record.
     next: Option<u64>,
-    /// Where each term begins, from the first record on.
+    /// The first index of each term, starting at the log's first record.
     terms: VecDeque<(u64, Term)>,
-    /// The last so many records; all that are not durable are among them.
+    /// The most recent records. Invariant: it contains all records that are not yet durable.
     cache: VecDeque<Record>,
     cache_bytes: usize,
     cache_bytes_max: usize,
     segments: VecDeque<Segment>,
     flushed: Option<u64>,
-    /// How often records were taken back.
+    /// The number of truncations so far. Readers use it to detect a concurrent truncation.
     truncations: u64,
     waiting: VecDeque<Waiting>,
-    /// The first failure of the disk: nothing is taken after it.
+    /// The first I/O error. No operation is accepted after it.
     failure: Option<(io::ErrorKind, String)>,
 }
 
@@ -108,7 +108,7 @@ impl Memory {
         self.purged
     }
 
-    /// The index of the first record, or of the one that would be.
+    /// Returns the index of the first record, or of the next record if the log is empty.
     pub(super) fn first(&self) -> Index {
         match (self.purged, self.terms.front()) {
             (Some((purged, _)), _) => purged.next(),
@@ -150,7 +150,7 @@ impl Memory {
         self.cache_bytes
     }
 
-    /// The error that everything gets after the first failure.
+    /// Returns the error with which all operations fail after the first I/O error.
     pub(super) fn failed(&self) -> Option<io::Error> {
         let (kind, text) = self.failure.as_ref()?;
         let text = format!("the log takes nothing more since an earlier write failed: {text}");
@@ -161,7 +161,7 @@ impl Memory {
         self.failure.get_or_insert_with(|| (error.kind(), error.to_string()));
     }
 
-    /// Whether records with these indexes may come next.
+    /// Checks that `records` are consecutive, can be appended at their index, and are within the size limits.
     pub(super) fn check(&self, records: &[Record]) -> Result<(), String> {
         let Some(first) = records.first() else {
             return Ok(());
@@ -197,7 +197,7 @@ impl Memory {
         Ok(())
     }
 
-    /// Takes records that passed [`Memory::check`].
+    /// Accepts records that have passed [`Memory::check`].
     pub(super) fn take(&mut self, records: &[Record]) {
         if let Some(first) = records.first() {
             self.truncate(first.index);
@@ -212,19 +212,20 @@ impl Memory {
         self.waiting.push_back(Waiting { first, next });
     }
 
-    /// Lets go of everything from `from` on, as something that is not durable yet.
+    /// Removes the records from `from` on, and queues the truncation as pending.
     pub(super) fn take_truncation(&mut self, from: Index) {
         self.truncate(from);
         self.waiting.push_back(Waiting { first: 0, next: 0 });
     }
 
-    /// As for truncations.
+    /// Removes the records up to `index`, and queues the purge as pending.
     pub(super) fn take_purge(&mut self, index: Index, term: Term) {
         self.purge(index, term);
         self.waiting.push_back(Waiting { first: 0, next: 0 });
     }
 
-    /// The next `count` of what was taken are durable; what lies where was said before.
+    /// Marks the oldest `count` pending operations as durable, and trims the cache. The locations of their records must
+    /// already have been recorded.
     pub(super) fn settle(&mut self, count: usize) {
         for waiting in self.waiting.drain(..count.min(self.waiting.len())) {
             if waiting.first < waiting.next {
@@ -299,23 +300,23 @@ impl Memory {
         self.flushed = self.flushed.max(Some(index.0));
     }
 
-    /// Every segment with how far it holds frames, to be read again from the disk.
+    /// Returns the path, file, salt and end offset of every segment, for rereading it from disk.
     pub(super) fn segments(&self) -> Vec<(PathBuf, Arc<dyn File>, u32, u32)> {
         let whole = |segment: &Segment| (segment.path.clone(), segment.file.clone(), segment.salt, segment.end);
         self.segments.iter().map(whole).collect()
     }
 
-    /// The segment that is written to from now on.
+    /// Adds the segment that receives all further writes.
     pub(super) fn add_segment(&mut self, segment: Segment) {
         self.segments.push_back(segment);
     }
 
-    /// How many segments there are.
+    /// Returns the number of segments.
     pub(super) fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
-    /// Bytes of the segments that hold a record behind `index`.
+    /// Returns the total written size of the segments that contain a record after `index`.
     pub(super) fn bytes_behind(&self, index: Index) -> u64 {
         let holds = |segment: &&Segment| !segment.offsets.is_empty() && segment.next() > index.0.saturating_add(1);
         self.segments
@@ -325,7 +326,7 @@ impl Memory {
             .sum()
     }
 
-    /// Bytes of the records behind `index`.
+    /// Returns the total size of the records after `index`.
     pub(super) fn bytes_after(&self, index: Index) -> u64 {
         let next = index.0.saturating_add(1);
         let lies = |segment: &Segment| {
@@ -336,19 +337,19 @@ impl Memory {
         self.segments.iter().filter_map(lies).sum()
     }
 
-    /// How far the last segment holds frames.
+    /// Sets the offset at which the frames of the last segment end.
     pub(super) fn set_end(&mut self, end: u32) {
         if let Some(segment) = self.segments.back_mut() {
             segment.end = end;
         }
     }
 
-    /// A record lies at that offset of the last segment, and in the place of all from its index on.
+    /// Records that the record `index` is at `offset` in the last segment. It replaces all records from that index on.
     pub(super) fn place(&mut self, index: Index, offset: u32) {
         self.displace(index);
         if let Some(segment) = self.segments.back_mut() {
             if segment.offsets.is_empty() || segment.next() != index.0 {
-                // After a gap, all before was purged.
+                // A gap means that all earlier records have been purged.
                 segment.offsets.clear();
                 segment.first = index.0;
             }
@@ -356,7 +357,7 @@ impl Memory {
         }
     }
 
-    /// Records from that index on lie nowhere any more.
+    /// Removes the locations of the records from `from` on.
     pub(super) fn displace(&mut self, from: Index) {
         for segment in self.segments.iter_mut().rev() {
             if segment.offsets.is_empty() {
@@ -370,8 +371,8 @@ impl Memory {
         }
     }
 
-    /// Lets go of the oldest segments of which no record after `purged` is kept, and gives their files. That purge must
-    /// be durable: whoever reads the log without these segments must know why they are gone.
+    /// Removes the oldest segments that have no live record after `purged`, and returns their paths. The purge must
+    /// already be durable, so that recovery can tell why the segments are missing.
     pub(super) fn drop_purged(&mut self, purged: Index) -> Vec<PathBuf> {
         let mut paths = Vec::new();
         while self.segments.len() > 1 {
@@ -386,16 +387,14 @@ impl Memory {
         paths
     }
 
-    /// The oldest record that lies in a segment.
+    /// Returns the index of the oldest record that has a location in a segment.
     pub(super) fn first_placed(&self) -> Option<Index> {
         let holder = self.segments.iter().find(|segment| !segment.offsets.is_empty())?;
         Some(Index(holder.first))
     }
 
-    /// Recovery: a record was found at the offset of the last segment. `anywhere`: it need not follow on what was found
-    /// before.
-    ///
-    /// Errors with the index that was expected.
+    /// Replays a record that recovery found at `offset` in the last segment. If `anywhere` is set, the record may
+    /// follow a gap. Otherwise, a gap is an error that contains the expected index.
     pub(super) fn replay(&mut self, index: Index, term: Term, offset: u32, anywhere: bool) -> Result<(), Index> {
         if let Some(next) = self.next
             && index.0 > next
@@ -404,7 +403,7 @@ impl Memory {
             return Err(Index(next));
         }
         if self.purged.is_some_and(|(purged, _)| index <= purged) {
-            // Overwritten by a snapshot that was newer; what comes next says from where it goes on.
+            // A newer snapshot has superseded this record. A later frame determines where the log continues.
             return Ok(());
         }
         self.truncate(index);
@@ -414,18 +413,18 @@ impl Memory {
         Ok(())
     }
 
-    /// Recovery: a truncation was found.
+    /// Replays a truncation that recovery found.
     pub(super) fn replay_truncation(&mut self, from: Index) {
         self.truncate(from);
         self.displace(from);
     }
 
-    /// Recovery: a purge was found.
+    /// Replays a purge that recovery found.
     pub(super) fn replay_purge(&mut self, index: Index, term: Term) {
         self.purge(index, term);
     }
 
-    /// Where the record `from` and those after it are, before `to` and of about `bytes_max` in all.
+    /// Locates about `bytes_max` bytes of the records in `from..to`.
     pub(super) fn find(&self, from: Index, to: Index, bytes_max: usize) -> Result<Found, Error> {
         let next = self.next.unwrap_or(0);
         let to = to.0.min(next);
@@ -463,7 +462,7 @@ impl Memory {
     fn extent(&self, from: Index, to: u64, bytes_max: usize) -> Result<Found, Error> {
         let holds =
             |segment: &&Segment| !segment.offsets.is_empty() && segment.first <= from.0 && from.0 < segment.next();
-        // What is not in the cache is durable and therefore placed; a miss would be a defect of this file.
+        // An uncached record is durable and therefore has a location, so a miss would be a bug in this module.
         let Some(segment) = self.segments.iter().rev().find(holds) else {
             return Ok(Found::Nothing);
         };

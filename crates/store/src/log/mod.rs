@@ -1,14 +1,15 @@
-//! The log: records in a row, appended by one worker, durable when their callback says so.
+//! The log: a sequence of records that one worker appends. A record is durable when its callback reports success.
 //!
-//! A directory of segments, each preallocated and filled with zeros ahead of time, so that a commit is one write and
-//! one sync of data and nothing else. Nothing is ever written over: what takes the place of older records is appended,
-//! and opening the log reads everything in the order in which it was written. Files are removed whole, oldest first,
-//! once all their records are purged, and never used again.
+//! The log is a directory of segments. Each segment is preallocated and zero-filled in advance, so a commit needs only
+//! one write and one `fdatasync`. Records are never overwritten. Replacements are appended, and opening the log replays
+//! everything in the order of writing. A segment is deleted once all of its records are purged, oldest first, and is
+//! never reused.
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `00000000000000000001.log` … | segments, by their number |
-//! | `vote`, `committed` | the node's vote; how far it knew the log to be committed |
+//! | `00000000000000000001.log` … | The segments, by sequence number |
+//! | `vote` | The node's vote |
+//! | `committed` | The last known commit position |
 
 mod error;
 mod files;
@@ -45,18 +46,16 @@ use record::{Decoded, Frame};
 use slots::Slots;
 use writer::{Operation, Writer};
 
-/// Holds the node's vote.
+/// The name of the file that stores the node's vote.
 const VOTE_FILE: &str = "vote";
 
-/// Called once, on the log's worker, when what was asked is durable or can never be. It must not block.
+/// A callback that the log's worker calls once, when an operation is durable or has failed. It must not block.
 pub type Flushed = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Whose log it is. Every file carries it.
+/// The owner of a log. It is stored in every file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeId,
 }
 
@@ -71,12 +70,12 @@ impl Identity {
     }
 }
 
-/// How a log is kept.
+/// The configuration of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Bytes of a segment. A round of appends that is larger than this gets a segment of its own size.
+    /// The size of a segment. If a round of appends is larger, its segment grows to fit it.
     pub segment_bytes: u32,
-    /// Bytes of recent records that are kept in memory; those that are not yet durable are kept beyond it.
+    /// The size of the cache of recent records. Records that are not yet durable are retained even beyond this size.
     pub cache_bytes: usize,
 }
 
@@ -89,16 +88,15 @@ impl Default for LogOptions {
     }
 }
 
-/// A log that was opened.
+/// The result of opening a log.
 #[derive(Debug)]
 pub struct Opened {
-    /// The log.
     pub log: Log,
-    /// What was found and put right, for people.
+    /// Human-readable descriptions of the problems that recovery repaired.
     pub warnings: Vec<String>,
 }
 
-/// A handle to the log; clones share it. When the last one is dropped, the worker finishes what it has and ends.
+/// A shared handle to the log. When the last clone is dropped, the worker finishes its queued operations and exits.
 #[derive(Clone)]
 pub struct Log {
     shared: Arc<Shared>,
@@ -125,11 +123,10 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// Opens the log in `directory`, which is made if need be, and starts its workers. Blocks while it reads
-    /// everything.
+    /// Opens or creates the log in `directory`, and starts its workers. Blocks while it reads all segments.
     ///
     /// # Errors
-    /// See [`Error`]. A torn tail is no error: it is cut, and [`Opened::warnings`] says so.
+    /// See [`Error`]. A torn tail is not an error: it is truncated and reported in [`Opened::warnings`].
     pub fn open(
         environment: &Environment,
         directory: &Path,
@@ -158,7 +155,7 @@ impl Log {
 
         let files = Files::start(environment, directory.to_owned(), options.segment_bytes);
         files.prepare(recovered.sequence_next);
-        // Not bounded here: whoever appends holds back by what is not yet flushed.
+        // The channel is unbounded, because callers apply backpressure based on the unflushed records.
         let (operations, queue) = mpsc::unbounded_channel();
         let purged = recovered.memory.purged();
         let memory = Arc::new(Mutex::new(recovered.memory));
@@ -192,12 +189,13 @@ impl Log {
         })
     }
 
-    /// Appends records that follow one another. They take the place of all there are from the first one's index on,
-    /// can be read at once, and are durable when `flushed` is called with `Ok`. Calls come in the order of appends.
+    /// Appends consecutive records, replacing all existing records from the first one's index on. The records are
+    /// readable immediately, and are durable when `flushed` is called with `Ok`. Callbacks run in the order of the
+    /// appends.
     ///
-    /// After the first failure of the disk, this and everything later gets an error: a sync that failed is never tried
-    /// again. An index that leaves a gap or was purged is refused without harm. In an empty log that was never purged,
-    /// the first index may be any.
+    /// After the first I/O error, this and all later operations fail, because a failed sync is never retried. An append
+    /// that leaves a gap or starts at a purged index is rejected, and leaves the log intact. An empty log that has
+    /// never been purged accepts any first index.
     pub fn append(&self, records: Vec<Record>, flushed: Flushed) {
         let mut memory = self.shared.memory.lock();
         let operation = match (memory.failed(), memory.check(&records)) {
@@ -208,13 +206,13 @@ impl Log {
                 Operation::Append(records, flushed)
             }
         };
-        // Sent under the lock, so that the worker's order is the memory's.
+        // Send while holding the lock, so that the worker sees operations in the same order as the in-memory state.
         let unsent = self.shared.operations.send(operation);
         drop(memory);
         refuse(unsent);
     }
 
-    /// Removes everything after `last`; all there is, when none.
+    /// Removes all records after `last`, or all records if `last` is `None`.
     pub fn truncate_after(&self, last: Option<Index>, done: Flushed) {
         let mut memory = self.shared.memory.lock();
         let from = last.map_or(memory.first(), Index::next);
@@ -237,8 +235,8 @@ impl Log {
         refuse(unsent);
     }
 
-    /// Removes everything up to `index`, which has that term, whether the log has come that far or not: the next record
-    /// after a purge beyond the end is `index + 1`. Space is given back in whole segments. `done` is called when the
+    /// Removes all records up to and including `index`, whose term is `term`. `index` may be beyond the end of the log,
+    /// in which case the next record is `index + 1`. Disk space is freed in whole segments. `done` is called when the
     /// purge is durable.
     pub fn purge_through(&self, index: Index, term: Term, done: Flushed) {
         let mut memory = self.shared.memory.lock();
@@ -255,11 +253,11 @@ impl Log {
         refuse(unsent);
     }
 
-    /// Records from `from` on, before `to`, of about `bytes_max` in all, and at least one if there is one; all as they
-    /// stood at one moment. Blocks when they are no longer in memory.
+    /// Reads about `bytes_max` bytes of the records in `from..to`, and at least one record if any exists. The result is
+    /// a consistent view of the log. Blocks if the records are not cached.
     ///
     /// # Errors
-    /// [`Error::Purged`], [`Error::Damaged`], [`Error::Disk`].
+    /// Returns [`Error::Purged`], [`Error::Damaged`] or [`Error::Disk`].
     pub fn read(&self, from: Index, to: Index, bytes_max: usize) -> Result<Vec<Record>, Error> {
         let mut records: Vec<Record> = Vec::new();
         let mut from = from;
@@ -271,7 +269,7 @@ impl Log {
             }
             let found = {
                 let memory = self.shared.memory.lock();
-                // What was read so far is no beginning of what stands there now.
+                // After a truncation, the records read so far may no longer be a prefix of the log.
                 let changed = *truncations.get_or_insert(memory.truncations()) != memory.truncations();
                 if !records.is_empty() && (changed || from < memory.first()) {
                     return Ok(records);
@@ -284,7 +282,7 @@ impl Log {
                 Found::Extent(extent) => extent.read()?,
             };
             for record in more {
-                // One at least; never past what was asked for after that.
+                // Only the first record may exceed the byte limit.
                 if !records.is_empty() && record.payload.len() > left {
                     return Ok(records);
                 }
@@ -295,10 +293,11 @@ impl Log {
         }
     }
 
-    /// Reads every segment from the disk again, past everything that is in memory, and checks each record. Blocks.
+    /// Rereads every segment from disk, bypassing the record cache, and verifies each record. Blocks.
     ///
     /// # Errors
-    /// [`Error::Damaged`], [`Error::Format`] when the beginning of a segment is; [`Error::Disk`].
+    /// Returns [`Error::Damaged`] for a corrupt record, [`Error::Format`] for a corrupt segment header, or
+    /// [`Error::Disk`].
     pub fn check(&self) -> Result<(), Error> {
         let segments = self.shared.memory.lock().segments();
         for (path, file, salt, end) in segments {
@@ -317,49 +316,50 @@ impl Log {
         Ok(())
     }
 
-    /// The index of the first record, or, in an empty log, of the one that would be.
+    /// Returns the index of the first record, or of the next record if the log is empty.
     #[must_use]
     pub fn first(&self) -> Index {
         self.shared.memory.lock().first()
     }
 
-    /// Index and term of the last record; those of the last one purged, when there is none after it.
+    /// Returns the index and term of the last record, or of the last purged record if the log is empty.
     #[must_use]
     pub fn last(&self) -> Option<(Index, Term)> {
         self.shared.memory.lock().last()
     }
 
-    /// Up to where the log was purged.
+    /// Returns the index and term of the last purged record.
     #[must_use]
     pub fn purged(&self) -> Option<(Index, Term)> {
         self.shared.memory.lock().purged()
     }
 
-    /// The error that every append gets since the disk failed, if it did. What was on its way then is not there.
+    /// Returns the error with which all appends fail after an I/O error, if one has occurred. The appends that were in
+    /// flight at that time are lost.
     #[must_use]
     pub fn failed(&self) -> Option<io::Error> {
         self.shared.memory.lock().failed()
     }
 
-    /// The last index that is durable.
+    /// Returns the last durable index.
     #[must_use]
     pub fn flushed(&self) -> Option<Index> {
         self.shared.memory.lock().flushed()
     }
 
-    /// How many segments it has.
+    /// Returns the number of segments.
     #[must_use]
     pub fn segment_count(&self) -> usize {
         self.shared.memory.lock().segment_count()
     }
 
-    /// Bytes of the segments that hold what comes behind a record, as far as they are written.
+    /// Returns the total written size of the segments that contain a record after `index`.
     #[must_use]
     pub fn bytes_behind(&self, index: Index) -> u64 {
         self.shared.memory.lock().bytes_behind(index)
     }
 
-    /// Bytes of the records behind `index`.
+    /// Returns the total size of the records after `index`.
     #[must_use]
     pub fn bytes_after(&self, index: Index) -> u64 {
         self.shared.memory.lock().bytes_after(index)
@@ -372,22 +372,22 @@ impl Log {
         memory.bytes_after(after).saturating_sub(memory.bytes_after(through))
     }
 
-    /// What its writer has counted and timed.
+    /// Returns the writer's metrics.
     #[must_use]
     pub fn measures(&self) -> &LogMeasures {
         &self.shared.measures
     }
 
-    /// The term of a record, or of the last one purged.
+    /// Returns the term of the record at `index`, which may also be the last purged record.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.shared.memory.lock().term_at(index)
     }
 
-    /// Saves the vote; it is durable when this returns. Blocks.
+    /// Durably saves the vote. Blocks.
     ///
     /// # Errors
-    /// The disk failed: whether the vote was saved is unknown, and the node must stop.
+    /// After an I/O error, it is unknown whether the vote was saved, so the node must stop.
     pub fn save_vote(&self, vote: Vote) -> io::Result<()> {
         let mut guard = self.shared.vote.lock();
         guard.0.save(&vote.to_value(), true)?;
@@ -395,17 +395,16 @@ impl Log {
         Ok(())
     }
 
-    /// The vote saved last.
+    /// Returns the most recently saved vote.
     #[must_use]
     pub fn read_vote(&self) -> Option<Vote> {
         self.shared.vote.lock().1
     }
 
-    /// Notes how far the log is known to be committed, without making that durable: after a crash an older note, or
-    /// none, may be found.
+    /// Saves the commit position without syncing it. After a crash, the log may have an older position, or none.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Returns any I/O error.
     pub fn save_committed(&self, committed: Option<(Index, Term)>) -> io::Result<()> {
         let mut guard = self.shared.committed.lock();
         guard.0.save(&vote::committed_to_value(committed), false)?;
@@ -413,14 +412,13 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a record of this log was ever known to be committed.
+    /// Returns whether any record of this log has been known to be committed.
     #[must_use]
     pub fn knew_committed(&self) -> bool {
         self.shared.committed.lock().1.is_some()
     }
 
-    /// The note, as far as the log still holds what it speaks of: never past the last record, never before what was
-    /// purged.
+    /// Returns the saved commit position, clamped to the range from the last purged record to the last record.
     #[must_use]
     pub fn read_committed(&self) -> Option<(Index, Term)> {
         let committed = self.shared.committed.lock().1;
@@ -432,12 +430,13 @@ impl Log {
         }
         match memory.term_at(index) {
             Some(found) if found == term => Some((index, term)),
-            // The record it spoke of was lost and another is in its place: nothing is known but what was purged.
+            // The committed record was lost and has been replaced, so only the purged records are known to be
+            // committed.
             Some(_) | None => memory.purged(),
         }
     }
 
-    /// Ends when everything appended so far was dealt with and the workers have ended. Later appends get an error.
+    /// Waits until all queued operations have completed and the workers have exited. Later appends fail.
     pub async fn shutdown(&self) {
         let (done, ended) = oneshot::channel();
         if self.shared.operations.send(Operation::Shutdown(done)).is_ok() {
@@ -447,24 +446,25 @@ impl Log {
     }
 }
 
-/// Whether there is a log in `directory`. From [`begin`] on there is one, for as long as the node lives.
+/// Returns whether `directory` contains a log. A log exists from [`begin`] on, for the node's whole lifetime.
 ///
 /// # Errors
-/// [`Error::Disk`].
+/// Returns [`Error::Disk`] on an I/O error.
 pub fn exists(disk: &(dyn Disk + 'static), directory: &Path) -> Result<bool, Error> {
     let vote = directory.join(VOTE_FILE);
     disk.exists(&vote).map_err(Error::disk(&vote))
 }
 
-/// Makes an empty log, durably. A node does so before it has an identity: one without a log has lost it.
+/// Durably creates an empty log. A node does this before it writes its identity, so a node with an identity but no log
+/// has lost its log.
 ///
 /// # Errors
-/// [`Error::Disk`]; [`Error::Format`] when a log of another node lies there.
+/// Returns [`Error::Disk`] on an I/O error, or [`Error::Format`] if the directory contains another node's log.
 pub fn begin(disk: &(dyn Disk + 'static), directory: &Path, identity: Identity) -> Result<(), Error> {
     create_directory(disk, directory)?;
     let vote = directory.join(VOTE_FILE);
     match Slots::open(disk, &vote, format::VOTE, identity) {
-        // An earlier start that did not end may have been that of another node.
+        // An interrupted earlier start may have used a different identity.
         Err(Error::Format(format::Error::Foreign { .. })) if recover::list(disk, directory)?.is_empty() => {
             slots::discard(disk, &vote)?;
             Slots::open(disk, &vote, format::VOTE, identity).map(drop)
@@ -473,11 +473,10 @@ pub fn begin(disk: &(dyn Disk + 'static), directory: &Path, identity: Identity) 
     }
 }
 
-/// Removes all records of a log that is not open, and the note of what was committed. The vote stays as long as it can be
-/// read.
+/// Deletes all records and the commit position of a log that is not open. The vote is retained if it is readable.
 ///
 /// # Errors
-/// [`Error::Disk`]; [`Error::Format`] when the vote is of another node.
+/// Returns [`Error::Disk`] on an I/O error, or [`Error::Format`] if the vote belongs to another node.
 pub fn discard_records(disk: &(dyn Disk + 'static), directory: &Path, identity: Identity) -> Result<(), Error> {
     if !disk.exists(directory).map_err(Error::disk(directory))? {
         return Ok(());
@@ -498,7 +497,7 @@ pub fn discard_records(disk: &(dyn Disk + 'static), directory: &Path, identity: 
     disk.sync_dir(directory).map_err(Error::disk(directory))
 }
 
-/// Answers an operation that the worker no longer takes.
+/// Fails an operation that could not be sent because the worker has exited.
 fn refuse(unsent: Result<(), mpsc::error::SendError<Operation>>) {
     if let Err(mpsc::error::SendError(operation)) = unsent
         && let Ok(flushed) = operation.into_flushed()
@@ -552,7 +551,8 @@ fn create_directory(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(),
     crate::durable::sync_parent(disk, directory).map_err(Error::disk(directory))
 }
 
-/// It is there before the first record. A node that has lost it may have promised its vote, and must not give it again.
+/// Checks that the vote file exists, as it is created before the first record. A node that has lost the file may
+/// already have voted, and must not vote again.
 fn require_vote(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(), Error> {
     match exists(disk, directory)? {
         true => Ok(()),
@@ -582,7 +582,7 @@ fn open_vote(
     Ok((opened.slots, opened.value.as_ref().map(Vote::from_value)))
 }
 
-/// The note may be lost: when it cannot be read, a new file is begun.
+/// Opens the commit position file. Losing the position is safe, so an unreadable file is recreated.
 fn open_committed(
     disk: &(dyn Disk + 'static),
     directory: &Path,

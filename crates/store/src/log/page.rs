@@ -1,21 +1,21 @@
-//! Records on their way out of a node: a page is a row of frames as they lie in a segment, of one whose salt is 0 and
-//! which has no header.
+//! Pages, the format in which log records are sent from a node. A page is a sequence of frames, encoded like a segment
+//! that has salt 0 and no header.
 
 use bytes::Bytes;
 
 use super::record::{Decoded, Frame, HEADER_BYTES, Record, Tag, frame_bytes};
 
-/// A page that is not what a node sent.
+/// The error for a corrupt page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a page of log records is damaged at byte {offset}: {detail}")]
 pub struct PageDamaged {
-    /// Where in it, bytes.
+    /// The byte offset in the page.
     pub offset: u32,
-    /// What is wrong.
+    /// A description of the problem.
     pub detail: &'static str,
 }
 
-/// The records as a page. They are few: a page is far smaller than a segment may be.
+/// Encodes records as a page. The page must be smaller than the maximum segment size.
 #[must_use]
 pub fn write_page(records: &[Record]) -> Vec<u8> {
     let bytes = records.iter().map(|record| frame_bytes(record.payload.len())).sum();
@@ -27,10 +27,10 @@ pub fn write_page(records: &[Record]) -> Vec<u8> {
     page
 }
 
-/// The records of a page; payloads share its bytes.
+/// Decodes the records of a page. The payloads share the page's buffer.
 ///
 /// # Errors
-/// [`PageDamaged`].
+/// Returns [`PageDamaged`] if the page is corrupt.
 pub fn read_page(page: &Bytes) -> Result<Vec<Record>, PageDamaged> {
     let mut records = Vec::new();
     let mut at = 0;
@@ -91,7 +91,7 @@ mod tests {
             let read = read_page(&Bytes::copy_from_slice(&page[..cut]));
             assert!(read.is_err(), "cut to {cut} bytes");
         }
-        // A record that stands elsewhere than it did is none.
+        // A frame is invalid at any offset other than its original one.
         assert!(read_page(&Bytes::copy_from_slice(&page[ends[1]..])).is_err());
     }
 

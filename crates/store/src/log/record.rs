@@ -1,21 +1,22 @@
-//! Records, and the frames in which they lie in a segment.
+//! Records, and the frames that store them in a segment.
 //!
-//! A frame is a header of 32 bytes, a payload, and zeros up to a multiple of 8 bytes; everything is little-endian:
+//! A frame consists of a 32-byte header, a payload, and zero padding to a multiple of 8 bytes. All integers are
+//! little-endian.
 //!
-//! | at | bytes | |
+//! | Offset | Bytes | Field |
 //! |---|---|---|
-//! | 0 | 4 | length of the payload |
-//! | 4 | 4 | CRC-32C over the segment's salt, the frame's offset, the length and everything from byte 8 on |
-//! | 8 | 8 | index |
-//! | 16 | 8 | term |
-//! | 24 | 4 | bytes of this segment that were known to be durable when the frame was written |
-//! | 28 | 1 | tag, see [`Tag`] |
-//! | 29 | 1 | the record's kind |
-//! | 30 | 2 | the record's group, counted from 0 |
+//! | 0 | 4 | Length of the payload |
+//! | 4 | 4 | CRC-32C of the segment's salt, the frame's offset, the length, and everything from byte 8 on |
+//! | 8 | 8 | Index |
+//! | 16 | 8 | Term |
+//! | 24 | 4 | Length of the segment that was known to be durable when the frame was written |
+//! | 28 | 1 | Tag, see [`Tag`] |
+//! | 29 | 1 | Kind of the record |
+//! | 30 | 2 | Group of the record, counted from 0 |
 //!
-//! The salt and the offset make sure that a frame is only ever valid where it was written, so that nothing inside a
-//! payload can pass for one. A header of zeros ends the segment. The durable length tells a torn write, whose sectors
-//! may have reached the disk in any order, from damage to what was once safe.
+//! The salt and the offset make a frame valid only at the position where it was written, so bytes in a payload cannot
+//! be mistaken for a frame. An all-zero header ends the segment. The durable length distinguishes a torn write, whose
+//! sectors may have reached the disk in any order, from corruption of durable data.
 
 use bytes::Bytes;
 use machine::{GroupId, Index, Term};
@@ -23,33 +24,31 @@ use machine::{GroupId, Index, Term};
 /// One record of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its position.
     pub index: Index,
-    /// The term it was proposed in.
+    /// The term in which the record was proposed.
     pub term: Term,
-    /// What the payload is; the log does not look at it.
+    /// The type of the payload. The log does not interpret it.
     pub kind: u8,
-    /// Whose it is.
+    /// The Raft group that the record belongs to.
     pub group: GroupId,
-    /// Its bytes.
     pub payload: Bytes,
 }
 
-/// Bytes of a frame's header.
+/// The size of a frame's header.
 pub(super) const HEADER_BYTES: usize = 32;
-/// Frames begin at multiples of this.
+/// The alignment of frames in a segment.
 pub(super) const ALIGNMENT: usize = 8;
 
-/// What a frame says.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tag {
-    /// 1: a record; it takes the place of everything from its index on.
+    /// A record, which replaces all records from its index on. Encoded as 1.
     Record,
-    /// 2: everything from the index on is gone.
+    /// Removes all records from the index on. Encoded as 2.
     Truncate,
-    /// 3: everything up to the index, which had the term, is gone.
+    /// Removes all records up to the frame's index and term. Encoded as 3.
     Purge,
-    /// 4: nothing but its durable length.
+    /// Only records the durable length. Encoded as 4.
     Durable,
 }
 
@@ -86,18 +85,18 @@ pub(super) struct Frame {
     pub payload_bytes: u32,
 }
 
-/// What stands at a place of a segment.
+/// The result of decoding at an offset of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decoded {
-    /// Zeros, or too few bytes for a header: nothing more.
+    /// The end of the frames: a zero header, or fewer zero bytes than a header.
     End,
-    /// A frame.
+    /// A valid frame.
     Frame(Frame),
-    /// Something else.
+    /// Invalid data, with a description of the problem.
     Bad(&'static str),
 }
 
-/// Bytes that a frame takes with its padding.
+/// Returns the size of a frame, including its header and padding.
 pub(super) fn frame_bytes(payload_bytes: usize) -> usize {
     (HEADER_BYTES + payload_bytes).next_multiple_of(ALIGNMENT)
 }
@@ -123,12 +122,12 @@ impl Frame {
             index: record.index,
             term: record.term,
             durable,
-            // Longer payloads are refused before they come here.
+            // `Memory::check` has already rejected longer payloads.
             payload_bytes: u32::try_from(record.payload.len()).unwrap_or(u32::MAX),
         }
     }
 
-    /// Appends the frame that is to lie at `offset` of the segment with that salt.
+    /// Appends the encoded frame, for storage at `offset` in the segment with the given salt.
     pub(super) fn encode(&self, payload: &[u8], salt: u32, offset: u32, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&self.payload_bytes.to_le_bytes());
@@ -144,7 +143,7 @@ impl Frame {
         out[start + 4..start + 8].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Reads what stands at the start of `bytes`, which lie at `offset` of the segment with that salt.
+    /// Decodes the frame at the start of `bytes`, which were read at `offset` in the segment with the given salt.
     pub(super) fn decode(bytes: &[u8], salt: u32, offset: u32) -> Decoded {
         let Some(header) = bytes.get(..HEADER_BYTES) else {
             return if bytes.iter().all(|byte| *byte == 0) {

@@ -1,4 +1,4 @@
-//! What is found on disk when the log is opened.
+//! Crash recovery, which runs when the log is opened.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,20 +12,20 @@ use super::writer::Current;
 use super::{Error, Identity};
 use crate::format;
 
-/// What recovery gives.
+/// The result of recovery.
 pub(super) struct Recovered {
     pub memory: Memory,
-    /// The segment to go on with.
+    /// The segment to continue writing to.
     pub current: Option<Current>,
     /// The number of the next segment.
     pub sequence_next: u64,
     pub warnings: Vec<String>,
-    /// The next record found may have any index: the segments before were purged, and if records are missing between,
-    /// an older one will take their place further on, or [`check_begin`] complains.
+    /// Whether the next record may have any index, because the earlier segments were purged. If that leaves a gap,
+    /// either a later frame replaces the record with a lower index, or [`check_begin`] fails.
     anywhere: bool,
 }
 
-/// A file that holds frames.
+/// A segment that has been read into memory.
 struct Found {
     sequence: u64,
     path: PathBuf,
@@ -34,7 +34,7 @@ struct Found {
     header: Header,
 }
 
-/// Reads all segments in `directory`, in order, and makes what they say whole.
+/// Replays all segments in `directory` in order, and repairs the effects of a crash.
 pub(super) fn recover(
     disk: &dyn Disk,
     directory: &Path,
@@ -54,7 +54,7 @@ pub(super) fn recover(
     };
     let mut sequences = sequences.into_iter();
     let begins_late = recovered.anywhere;
-    // A segment's header says how much of the one before is durable: they are read in pairs.
+    // A segment's header records the durable length of the previous segment, so read one segment ahead.
     let mut next = sequences
         .next()
         .map(|sequence| load(disk, directory, identity, sequence))
@@ -102,7 +102,7 @@ pub(super) fn list(disk: &dyn Disk, directory: &Path) -> Result<Vec<u64>, Error>
     Ok(sequences)
 }
 
-/// Removes the files at the end that were prepared and never used, or whose first write was torn.
+/// Deletes the trailing segments that were preallocated but never used, or whose first write was torn.
 fn drop_unused(
     disk: &dyn Disk,
     directory: &Path,
@@ -139,8 +139,8 @@ fn drop_unused(
     Ok(())
 }
 
-/// Leaves the segments that follow one another without a gap up to the last one. Those before a gap were purged: their
-/// removal, oldest first, did not reach the disk in that order.
+/// Retains the last contiguous run of `sequences`, and returns the paths of the segments before it. Those segments were
+/// purged, but their deletions reached the disk out of order.
 fn split_leftovers(directory: &Path, sequences: &mut Vec<u64>) -> Vec<PathBuf> {
     let gap = (1..sequences.len())
         .rev()
@@ -247,7 +247,7 @@ fn settle_last(found: &Found, salt: u32, scan: &Scan, recovered: &mut Recovered)
     })
 }
 
-/// The first records may only be missing because they were purged.
+/// Checks that any records that are missing at the start of the log have been purged.
 fn check_begin(directory: &Path, memory: &Memory, begins_late: bool) -> Result<(), Error> {
     let missing = |from, to| {
         Err(Error::Missing {

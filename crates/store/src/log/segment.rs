@@ -1,4 +1,4 @@
-//! One file of the log: its name, its header, and what frames it holds.
+//! A segment of the log: its file name, its header, and the scanning of its frames.
 
 use std::path::{Path, PathBuf};
 
@@ -8,23 +8,23 @@ use super::Identity;
 use super::record::{ALIGNMENT, Decoded, Frame, eight, four, frame_bytes};
 use crate::format::{self, LOG_SEGMENT};
 
-/// Bytes of a segment's header.
+/// The size of a segment's header.
 pub(super) const HEADER_BYTES: usize = 96;
 
-/// What a segment begins with: 96 bytes, little-endian.
+/// The 96-byte header of a segment. All integers are little-endian.
 ///
-/// | at | bytes | |
+/// | Offset | Bytes | Field |
 /// |---|---|---|
-/// | 0 | 12 | magic and format |
-/// | 12 | 4 | bytes of the segment before that hold frames, all of them durable |
-/// | 16 | 8 | cluster |
-/// | 24 | 8 | node |
-/// | 32 | 8 | the segment's number |
-/// | 40 | 8 | index of its first record, as far as was known |
-/// | 48 | 8 | one more than the index purged so far; 0: none was |
-/// | 56 | 8 | that index's term |
-/// | 64 | 28 | zero |
-/// | 92 | 4 | CRC-32C of everything before |
+/// | 0 | 12 | Magic and format number |
+/// | 12 | 4 | End offset of the previous segment's frames, all of which are durable |
+/// | 16 | 8 | Cluster id |
+/// | 24 | 8 | Node id |
+/// | 32 | 8 | Sequence number of the segment |
+/// | 40 | 8 | Index of the first record, as far as it was known |
+/// | 48 | 8 | Last purged index plus 1, or 0 if nothing has been purged |
+/// | 56 | 8 | Term of the last purged index |
+/// | 64 | 28 | Zeros |
+/// | 92 | 4 | CRC-32C of all preceding bytes |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
     pub identity: Identity,
@@ -55,7 +55,7 @@ impl Header {
         out.extend_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Reads the header of `file`, which must be of that identity and number.
+    /// Decodes the header of `file`, and checks that it has the given identity and sequence number.
     pub(super) fn decode(
         bytes: &[u8],
         file: &Path,
@@ -93,19 +93,19 @@ impl Header {
     }
 }
 
-/// What the checksums of a segment's frames begin with: known without its header.
+/// Returns the seed for the checksums of a segment's frames. It can be computed without the segment's header.
 pub(super) fn salt(identity: Identity, sequence: u64) -> u32 {
     let crc = crc32c::crc32c(&identity.cluster.0.to_le_bytes());
     let crc = crc32c::crc32c_append(crc, &identity.node.0.to_le_bytes());
     crc32c::crc32c_append(crc, &sequence.to_le_bytes())
 }
 
-/// Where the segment of that number lies.
+/// Returns the path of the segment `sequence`.
 pub(super) fn path(directory: &Path, sequence: u64) -> PathBuf {
     directory.join(format!("{sequence:020}.log"))
 }
 
-/// The number of the segment that lies at `path`, if it is one.
+/// Returns the sequence number in a segment's path, or `None` if the path is not a segment's.
 pub(super) fn sequence_of(path: &Path) -> Option<u64> {
     let digits = path.file_name()?.to_str()?.strip_suffix(".log")?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -119,20 +119,20 @@ pub(super) fn sequence_of(path: &Path) -> Option<u64> {
 pub(super) struct Scan {
     /// Each frame with its offset.
     pub frames: Vec<(u32, Frame)>,
-    /// Where the next frame would begin.
+    /// The offset at which the next frame would begin.
     pub end: u32,
-    /// What was wrong there, if a torn write follows.
+    /// The problem at `end`, if a torn write follows.
     pub torn: Option<&'static str>,
 }
 
-/// Something is wrong with what was once durable.
+/// Corruption of data that was durable.
 #[derive(Debug)]
 pub(super) struct Damage {
     pub offset: u32,
     pub detail: &'static str,
 }
 
-/// Scans a segment that another follows: exactly the bytes up to `end` are frames.
+/// Scans a segment that is not the last one. The bytes up to `end` must all be valid frames.
 pub(super) fn scan_full(bytes: &[u8], salt: u32, end: u32) -> Result<Scan, Damage> {
     let mut frames = Vec::new();
     let mut at = HEADER_BYTES as u32;
@@ -186,13 +186,13 @@ pub(super) fn scan_last(bytes: &[u8], salt: u32) -> Result<Scan, Damage> {
     })
 }
 
-/// Whether any frame after `at` was written when the bytes at `at` were already durable: then what is wrong at `at` is
-/// not a torn write.
+/// Returns whether any frame after `at` was written when the bytes at `at` were already durable. If so, invalid data at
+/// `at` is corruption rather than a torn write.
 pub(super) fn durable_beyond(bytes: &[u8], salt: u32, at: usize) -> bool {
     let mut place = at.next_multiple_of(ALIGNMENT);
     while place + super::record::HEADER_BYTES <= bytes.len() {
         let durable = four(bytes, place + 24) as usize;
-        // The cheap tests first: this looks at every place of a file that may be large.
+        // Do the cheap checks first, because this loop visits every aligned offset of a possibly large file.
         if durable > at
             && durable <= place
             && let Decoded::Frame(_) = Frame::decode(&bytes[place..], salt, place as u32)

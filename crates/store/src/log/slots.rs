@@ -1,7 +1,8 @@
-//! A small value in a file of two slots, written in turn: a torn write leaves the value before.
+//! A small value in a file with two slots. The slots are written alternately, so a torn write leaves the previous value
+//! intact.
 //!
-//! A slot has 512 bytes: magic and format (12), zero (4), cluster (8), node (8), count of writes (8), the value (64),
-//! zeros, and at 508 the CRC-32C of everything before.
+//! A slot has 512 bytes: the magic and format number (12), zeros (4), the cluster id (8), the node id (8), the write
+//! count (8), the value (64), zero padding, and at offset 508 the CRC-32C of all preceding bytes.
 
 use std::io;
 use std::path::Path;
@@ -20,7 +21,7 @@ const CHECKSUM_AT: usize = SLOT_BYTES - 4;
 /// The value of a slot.
 pub(super) type Value = [u8; 64];
 
-/// The open file.
+/// An open two-slot file.
 pub(super) struct Slots {
     file: Box<dyn File>,
     format: Format,
@@ -28,17 +29,17 @@ pub(super) struct Slots {
     count: u64,
 }
 
-/// What was in the file.
+/// The result of opening a two-slot file.
 pub(super) struct Opened {
     pub slots: Slots,
-    /// The newest value; none in a file that is new.
+    /// The newest value, or `None` if no value has been saved.
     pub value: Option<Value>,
     /// Whether one slot could not be read.
     pub torn: bool,
 }
 
 impl Slots {
-    /// Opens the file, creating it if need be.
+    /// Opens the file, creating it if necessary.
     pub(super) fn open(
         disk: &(dyn Disk + 'static),
         path: &Path,
@@ -47,7 +48,7 @@ impl Slots {
     ) -> Result<Opened, Error> {
         let fresh = !disk.exists(path).map_err(Error::disk(path))?;
         if fresh {
-            // Both slots are valid from the start, so that one always is.
+            // Initialize both slots, so that at least one slot is always valid.
             let mut bytes = slot(&format, identity, 0, &[0; 64]).to_vec();
             bytes.extend_from_slice(&slot(&format, identity, 1, &[0; 64]));
             disk.write_whole(path, &bytes).map_err(Error::disk(path))?;
@@ -79,7 +80,7 @@ impl Slots {
             identity,
             count,
         };
-        // Counts 0 and 1 are those that the file was created with.
+        // Write counts 0 and 1 belong to the initial contents of the file.
         let value = (count > 1).then_some(value);
         Ok(Opened {
             slots,
@@ -88,7 +89,7 @@ impl Slots {
         })
     }
 
-    /// Writes a value over the older slot.
+    /// Writes a value to the older slot.
     pub(super) fn save(&mut self, value: &Value, sync: bool) -> io::Result<()> {
         let count = self.count + 1;
         let bytes = slot(&self.format, self.identity, count, value);
@@ -101,7 +102,7 @@ impl Slots {
     }
 }
 
-/// Removes the file, which holds nothing that matters.
+/// Deletes the file, or a directory at its path. The caller must not need its contents.
 pub(super) fn discard(disk: &(dyn Disk + 'static), path: &Path) -> Result<(), Error> {
     let removed = disk.remove_file(path).or_else(|_| disk.remove_dir_all(path));
     removed.map_err(Error::disk(path))
@@ -123,11 +124,11 @@ fn slot(format: &Format, identity: Identity, count: u64, value: &Value) -> [u8; 
     bytes
 }
 
-/// Why a slot gives no value.
+/// The reason why a slot has no usable value.
 enum Fault {
-    /// It may be torn: the other slot counts.
+    /// The slot may be torn, so the other slot is used.
     Torn(format::Error),
-    /// It is whole, and not for us.
+    /// The slot is intact, but has a different format or owner.
     Other(format::Error),
 }
 

@@ -1,4 +1,4 @@
-//! The log's promises, on a disk that forgets what was not synced.
+//! Tests of the log's guarantees, on a simulated disk that loses unsynced writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ fn records(indexes: std::ops::RangeInclusive<u64>, term: u64) -> Vec<Record> {
     indexes.map(|index| record(index, term, 100)).collect()
 }
 
-/// What will be known of an operation.
+/// Returns a completion callback and a receiver for its result.
 fn pending() -> (Flushed, oneshot::Receiver<io::Result<()>>) {
     let (sender, receiver) = oneshot::channel();
     let flushed = Box::new(move |result| {
@@ -167,7 +167,7 @@ async fn one_sync_for_all_that_has_queued_up_and_callbacks_in_order() {
         }
         last = Some(receiver);
     }
-    // Readable at once, durable not yet.
+    // The records are readable immediately, but are not yet durable.
     assert_eq!(all(&log), records(1..=60, 1));
     assert_eq!(log.flushed(), Some(Index(1)));
     assert_eq!(*order.lock(), []);
@@ -188,7 +188,7 @@ async fn rolling_over_waits_for_no_file_to_be_made() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=1, 1)).await.unwrap();
-    // The next segment is there, whole and durable, before it is needed.
+    // The next segment is complete and durable before it is needed.
     let next = segment::path(Path::new(DIRECTORY), 2);
     disk.wait_durable(&next);
     assert_eq!(disk.get(&next), vec![0; OPTIONS.segment_bytes as usize]);
@@ -200,7 +200,7 @@ async fn rolling_over_waits_for_no_file_to_be_made() {
         "header and records go along with one sync"
     );
     log.shutdown().await;
-    // What was prepared and never used is removed, not taken for a segment.
+    // A preallocated but unused file is deleted rather than treated as a segment.
     let Opened { log, warnings } = open(&disk);
     assert_eq!(warnings, Vec::<String>::new());
     assert_eq!(all(&log), records(1..=130, 1));
@@ -213,7 +213,7 @@ async fn an_append_takes_the_place_of_what_follows() {
     let log = open(&disk).log;
     append(&log, records(1..=300, 1)).await.unwrap();
     append(&log, records(250..=260, 2)).await.unwrap();
-    // Far back, over the border of segments.
+    // Replace records far back, across a segment boundary.
     append(&log, records(20..=40, 3)).await.unwrap();
     append(&log, records(41..=200, 4)).await.unwrap();
     append(&log, records(200..=200, 5)).await.unwrap();
@@ -303,7 +303,8 @@ async fn bytes_are_counted_by_whole_segments() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     assert_eq!(log.bytes_behind(Index(0)), 0);
-    // Ten at once: behind each round there may be a mark or not, as the writer finds the time, and those count too.
+    // Append ten records at a time. Depending on timing, the writer may add a `Durable` frame after each round, and
+    // those frames count too.
     for first in (1..=400).step_by(10) {
         append(&log, records(first..=first + 9, 1)).await.unwrap();
     }
@@ -484,7 +485,7 @@ async fn what_waits_for_a_later_round_is_kept_in_memory() {
     disk.hold();
     let (sender, seen) = oneshot::channel();
     let reader = log.clone();
-    // Called between two rounds: the first has made room, the second is not written yet.
+    // This callback runs between two rounds: the first has trimmed the cache, and the second has not yet been written.
     let flushed = move |_: io::Result<()>| {
         let _ = sender.send(all(&reader));
     };
@@ -557,14 +558,14 @@ async fn the_vote_is_durable_and_the_committed_position_is_clamped() {
         let found = open(&disk.crash(&mut Dice(seed))).log.read_committed();
         assert!(found.is_none() || found == Some((Index(7), Term(1))), "{found:?}");
     }
-    // Past the end of the log: the last record.
+    // A position past the end of the log is clamped to the last record.
     log.save_committed(Some((Index(99), Term(3)))).unwrap();
     assert_eq!(log.read_committed(), Some((Index(10), Term(1))));
-    // Another record in its place: nothing is known.
+    // If the committed record has been replaced, the position is unknown.
     log.save_committed(Some((Index(7), Term(1)))).unwrap();
     append(&log, records(7..=10, 2)).await.unwrap();
     assert_eq!(log.read_committed(), None);
-    // Before what was purged: that.
+    // A position before the purge point is raised to that point.
     purge(&log, 8, 2).await.unwrap();
     assert_eq!(log.read_committed(), Some((Index(8), Term(2))));
     log.save_committed(None).unwrap();
@@ -613,7 +614,7 @@ async fn records_and_appends_past_their_bytes_are_refused_and_the_log_goes_on() 
         .await
         .unwrap_err();
     assert!(refused.to_string().contains("more than a record may have"), "{refused}");
-    // Their bytes are never touched: the memory behind them is not even there.
+    // These payloads are never read, so their pages are never committed to memory.
     let halves = vec![
         large(3, LOG_APPEND_BYTES_MAX / 2),
         large(4, LOG_APPEND_BYTES_MAX / 2),

@@ -1,4 +1,4 @@
-//! What a node must not forget beside its records: its vote, and how far it knew the log to be committed.
+//! The encoding of the Raft state that is stored next to the records: the vote and the commit position.
 
 use machine::{Index, NodeId, Term};
 
@@ -8,11 +8,11 @@ use super::slots::Value;
 /// The vote of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vote {
-    /// In which term.
+    /// The term of the vote.
     pub term: Term,
-    /// For whom.
+    /// The candidate that the node voted for.
     pub node: Option<NodeId>,
-    /// Whether a majority granted it: that node led.
+    /// Whether a quorum granted the vote, which means that the candidate became the leader.
     pub committed: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The worker that writes: one write and one sync for everything that has queued up since the last round.
+//! The log writer. Each round uses one write and one sync for all operations that have queued up since the previous
+//! round.
 
 use std::io;
 use std::sync::Arc;
@@ -16,23 +17,23 @@ use super::segment::{self, HEADER_BYTES, Header};
 use super::{Flushed, Identity, Record};
 use crate::limits::LOG_ROUND_BYTES;
 
-/// What is asked of the worker.
+/// A request to the writer.
 pub(super) enum Operation {
     Append(Vec<Record>, Flushed),
     Truncate(Index, Flushed),
     Purge(Index, Term, Flushed),
-    /// Something that was refused, answered in its turn.
+    /// A rejected operation. It is queued so that callbacks run in order.
     Refuse(io::Error, Flushed),
     Shutdown(oneshot::Sender<()>),
 }
 
-/// The segment that is written to.
+/// The active segment, which receives new frames.
 pub(super) struct Current {
     pub file: Arc<dyn File>,
     pub salt: u32,
-    /// Where the next frame goes.
+    /// The offset of the next frame.
     pub end: u32,
-    /// Bytes known to be durable.
+    /// The number of bytes that are known to be durable.
     pub durable: u32,
 }
 
@@ -46,12 +47,12 @@ pub(super) struct Writer {
     /// The last purge that is durable.
     pub purged: Option<(Index, Term)>,
     pub buffer: Vec<u8>,
-    /// Only to measure: nothing depends on it.
+    /// Used only for metrics. No decision depends on it.
     pub clock: Arc<dyn Clock>,
     pub measures: Arc<LogMeasures>,
 }
 
-/// What became of a frame: what to remember once it is durable.
+/// The effect of a written frame, which is recorded in memory once the frame is durable.
 pub(super) enum Placed {
     Record(Index, u32),
     Truncation(Index),
@@ -87,7 +88,7 @@ impl Writer {
         self.files.finish().await;
     }
 
-    /// Nothing is taken any more; what is still queued is refused.
+    /// Closes the queue, fails the operations that are still queued, and stops the file worker.
     async fn end(mut self, done: oneshot::Sender<()>) {
         self.queue.close();
         let mut also = Vec::new();
@@ -99,7 +100,7 @@ impl Writer {
         }
         self.files.finish().await;
         for done in also.into_iter().chain([done]) {
-            // Whoever asked may have given up.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         }
     }
@@ -144,7 +145,7 @@ impl Writer {
         }
     }
 
-    /// Writes a round, and returns once it is durable and known to those who read.
+    /// Writes and syncs a round, and then updates the in-memory state that readers use.
     fn write(&mut self, round: &[Operation], fresh: Option<Segment>) -> io::Result<()> {
         let waiting = round.iter().filter(|operation| operation.is_waited_for()).count();
         if round.iter().all(|operation| operation.bytes() == 0) {
@@ -154,7 +155,7 @@ impl Writer {
         let Some(current) = &mut self.current else {
             return Err(io::Error::other("there is no segment to write to"));
         };
-        // A fresh segment's header goes along with its first frames.
+        // A new segment's header is written together with its first frames.
         let start = if fresh.is_some() { 0 } else { current.end };
         let placed = encode(round, current, &mut self.buffer);
         let begun = self.clock.now();
@@ -189,7 +190,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Goes on to the next segment if the round has no room in this one; its header is then in the buffer.
+    /// Switches to the next segment if the round does not fit in the current one. In that case, the buffer contains the
+    /// new segment's header.
     async fn room_for(&mut self, first: Option<Index>, bytes: usize) -> io::Result<Option<Segment>> {
         if let Some(current) = &self.current
             && (current.end as usize + bytes <= self.segment_bytes as usize)
@@ -201,7 +203,7 @@ impl Writer {
             identity: self.identity,
             sequence: prepared.sequence,
             first: first.unwrap_or_default(),
-            // What lies beyond is at most a mark that was never synced, and may be torn.
+            // Beyond the durable length, there is at most an unsynced `Durable` frame, which may be torn.
             previous_end: self.current.as_ref().map_or(0, |current| current.durable),
             purged: self.purged,
         };
@@ -226,8 +228,8 @@ impl Writer {
         )))
     }
 
-    /// Notes that the round before is durable, without waiting for the note to be so too: from then on damage to that
-    /// round cannot be taken for a torn write.
+    /// Writes a `Durable` frame without syncing it. Once that frame is on disk, corruption of the previous round cannot
+    /// be mistaken for a torn write.
     fn mark_durable(&mut self) -> io::Result<()> {
         let Some(current) = &mut self.current else {
             return Ok(());
@@ -246,7 +248,7 @@ impl Writer {
     }
 }
 
-/// Appends the frames of a round to the buffer, which may hold the segment's header already.
+/// Appends the frames of a round to the buffer, which may already contain the segment's header.
 fn encode(round: &[Operation], current: &Current, buffer: &mut Vec<u8>) -> Vec<Placed> {
     let start = if buffer.is_empty() { current.end } else { 0 };
     let mut placed = Vec::new();
@@ -275,7 +277,7 @@ fn encode(round: &[Operation], current: &Current, buffer: &mut Vec<u8>) -> Vec<P
 }
 
 impl Operation {
-    /// Bytes that it takes in a segment.
+    /// Returns the size of the operation's frames.
     fn bytes(&self) -> usize {
         match self {
             Operation::Append(records, _) => records.iter().map(|record| frame_bytes(record.payload.len())).sum(),
@@ -291,7 +293,7 @@ impl Operation {
         }
     }
 
-    /// Whether the memory keeps account of it.
+    /// Returns whether [`Memory`] tracks this operation as pending.
     fn is_waited_for(&self) -> bool {
         match self {
             Operation::Append(..) | Operation::Truncate(..) | Operation::Purge(..) => true,

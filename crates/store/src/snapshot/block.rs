@@ -1,18 +1,19 @@
-//! The blocks of a snapshot: length u32, CRC-32C of all after it u32, kind u8, body.
+//! The blocks of a snapshot. Each consists of a length (u32), the CRC-32C of the kind and body (u32), a kind (u8) and a
+//! body.
 
 use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 
-/// Bytes of a block before its body.
+/// The size of a block's head, which precedes its body.
 pub(super) const HEAD_BYTES: usize = 4 + 4 + 1;
 
-/// What a block holds, by its number.
+/// The type of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// 1: what the snapshot is of.
+    /// The snapshot's header. Encoded as 1.
     Header,
-    /// 2: rows.
+    /// A batch of rows. Encoded as 2.
     Rows,
-    /// 3: what all of them sum up to.
+    /// The count and checksums of all rows. Encoded as 3.
     End,
 }
 
@@ -43,7 +44,7 @@ pub(super) fn put(kind: Kind, body: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(body);
 }
 
-/// Bytes of the body of the block whose head this is.
+/// Returns the body size that a block's head declares. Fails if it is out of range.
 pub(super) fn body_bytes(head: &[u8; HEAD_BYTES]) -> Result<usize, String> {
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
     if !(1..=SNAPSHOT_BLOCK_BYTES_MAX).contains(&length) {
@@ -54,7 +55,7 @@ pub(super) fn body_bytes(head: &[u8; HEAD_BYTES]) -> Result<usize, String> {
     Ok(length - 1)
 }
 
-/// What a block of that head and body holds.
+/// Verifies a block's checksum and returns its kind.
 pub(super) fn check(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Kind, String> {
     let checksum = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     if crc32c::crc32c_append(crc32c::crc32c(&head[8..]), body) != checksum {

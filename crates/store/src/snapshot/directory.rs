@@ -8,9 +8,9 @@ use machine::Index;
 use super::{Error, Header, Reader};
 use crate::durable;
 
-/// The snapshot within a bundle.
+/// The name of the snapshot file in a bundle.
 pub const SNAPSHOT_FILE: &str = "snapshot";
-/// Segments of streams within a bundle: a directory of this name, one for each stream in it.
+/// The name of a bundle's directory of stream segments. It has one subdirectory per stream.
 pub const STREAMS_DIRECTORY: &str = "streams";
 
 /// The snapshots of one node.
@@ -21,10 +21,10 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Those in `directory`, which is made if need be. What was left half written there is removed.
+    /// Opens or creates the snapshot directory, and deletes any partially written snapshots.
     ///
     /// # Errors
-    /// [`Error::Disk`].
+    /// Returns [`Error::Disk`] on an I/O error.
     pub fn open(disk: Arc<dyn Disk>, directory: &Path) -> Result<Snapshots, Error> {
         disk.create_dir_all(directory).map_err(Error::disk(directory))?;
         for entry in disk.list(directory).map_err(Error::disk(directory))? {
@@ -32,7 +32,8 @@ impl Snapshots {
                 disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?;
             }
         }
-        // The previous process may have renamed a snapshot without syncing, and the log is purged on the strength of it.
+        // The previous process may have renamed a snapshot without syncing, and purging the log relies on the snapshot
+        // being durable.
         disk.sync_dir(directory).map_err(Error::disk(directory))?;
         durable::sync_parent(&*disk, directory).map_err(Error::disk(directory))?;
         Ok(Snapshots {
@@ -41,39 +42,39 @@ impl Snapshots {
         })
     }
 
-    /// Where the one of that index lies.
+    /// Returns the path of the snapshot at `index`.
     #[must_use]
     pub fn path(&self, index: Index) -> PathBuf {
         self.directory.join(format!("{:020}.snapshot", index.0))
     }
 
-    /// Where one is written before it gets its name.
+    /// Returns the temporary path to which the snapshot at `index` is written.
     #[must_use]
     pub fn path_unfinished(&self, index: Index) -> PathBuf {
         self.path(index).with_extension("new")
     }
 
-    /// The indexes of those that are there, oldest first.
+    /// Returns the indexes of all snapshots, oldest first.
     ///
     /// # Errors
-    /// [`Error::Disk`].
+    /// Returns [`Error::Disk`] on an I/O error.
     pub fn list(&self) -> Result<Vec<Index>, Error> {
         let entries = self.disk.list(&self.directory).map_err(Error::disk(&self.directory))?;
         Ok(entries.iter().filter_map(|entry| index_of(&entry.path)).collect())
     }
 
-    /// Gives a snapshot that was written whole its name, durably.
+    /// Durably renames a completely written snapshot to its final path.
     ///
     /// # Errors
-    /// [`Error::Disk`].
+    /// Returns [`Error::Disk`] on an I/O error.
     pub fn finish(&self, index: Index) -> Result<(), Error> {
         self.adopt(&self.path_unfinished(index), index)
     }
 
-    /// Takes a snapshot that lies elsewhere on the same disk in.
+    /// Durably moves a snapshot from another path on the same file system into this directory.
     ///
     /// # Errors
-    /// [`Error::Disk`].
+    /// Returns [`Error::Disk`] on an I/O error.
     pub fn adopt(&self, from: &Path, index: Index) -> Result<(), Error> {
         self.disk.rename(from, &self.path(index)).map_err(Error::disk(from))?;
         self.disk
@@ -84,7 +85,7 @@ impl Snapshots {
     /// Removes a snapshot.
     ///
     /// # Errors
-    /// [`Error::Disk`].
+    /// Returns [`Error::Disk`] on an I/O error.
     pub fn remove(&self, index: Index) -> Result<(), Error> {
         let path = self.path(index);
         let removed = self.disk.remove_file(&path);
@@ -98,10 +99,10 @@ impl Snapshots {
             .map_err(Error::disk(&self.directory))
     }
 
-    /// The header of the newest one whose header can be read, and what is wrong with newer ones.
+    /// Returns the header of the newest snapshot whose header is readable, and the errors of any newer snapshots.
     ///
     /// # Errors
-    /// [`Error::Disk`].
+    /// Returns [`Error::Disk`] on an I/O error.
     pub fn newest(&self) -> Result<(Option<Header>, Vec<Error>), Error> {
         let mut wrong = Vec::new();
         for index in self.list()?.into_iter().rev() {
@@ -114,7 +115,7 @@ impl Snapshots {
         Ok((None, wrong))
     }
 
-    /// Reads a whole snapshot and checks everything in it.
+    /// Reads and verifies a whole snapshot.
     ///
     /// # Errors
     /// See [`Error`].
@@ -125,7 +126,7 @@ impl Snapshots {
     }
 }
 
-/// The index of the snapshot that lies at `path`, if it is one.
+/// Returns the index in a snapshot's path, or `None` if the path is not a snapshot's.
 fn index_of(path: &Path) -> Option<Index> {
     let digits = path.file_name()?.to_str()?.strip_suffix(".snapshot")?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {

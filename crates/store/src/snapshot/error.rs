@@ -3,39 +3,37 @@ use std::path::{Path, PathBuf};
 
 use crate::{format, state};
 
-/// Why a snapshot cannot be read or written.
+/// An error in reading or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is newer than this binary, or no snapshot.
+    /// The file has a newer format, or is not a snapshot.
     #[error(transparent)]
     Format(#[from] format::Error),
-    /// It is damaged.
+    /// The snapshot is corrupt.
     #[error("the snapshot {} is damaged at byte {offset}: {detail}", file.display())]
     Damaged {
-        /// The file.
         file: PathBuf,
-        /// Where in it, bytes.
+        /// The byte offset in the file.
         offset: u64,
-        /// What is wrong.
+        /// A description of the problem.
         detail: String,
     },
-    /// The rows that were to be written are not what the state says they are.
+    /// The rows that were to be written do not match the state's checksums.
     #[error("the state's rows are not what they should be at index {index}: {detail}")]
     Rows {
-        /// As of which index.
+        /// The snapshot's index.
         index: machine::Index,
-        /// What differs.
+        /// A description of the mismatch.
         detail: String,
     },
     /// The state could not be read.
     #[error(transparent)]
     State(#[from] state::Error),
-    /// The disk failed.
+    /// An I/O error occurred.
     #[error("{}: {source}", path.display())]
     Disk {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
         source: io::Error,
     },
 }
@@ -44,7 +42,7 @@ impl Error {
     pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();
         move |source| match source.kind() {
-            // Something else lies in its place.
+            // The path has the wrong file type, which is corruption rather than a disk failure.
             io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => Error::damaged(&path, 0, source.to_string()),
             _ => Error::Disk { path, source },
         }

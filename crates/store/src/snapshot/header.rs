@@ -4,22 +4,21 @@ use bytes::Bytes;
 use machine::codec::{Codec, Error, Reader};
 use machine::{ClusterId, GroupId, Index, Offset, StateDigest, Term, record};
 
-/// What a snapshot is of.
+/// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Header {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The last entry whose effects it holds.
+    /// The index of the last entry that the snapshot includes.
     pub index: Index,
-    /// That entry's term.
+    /// The term of the entry at `index`.
     pub term: Term,
     /// The digest as of that entry.
     pub digest: StateDigest,
-    /// The members as of that entry, as the node keeps them; opaque here.
+    /// The membership as of that entry, in the node's encoding. This crate does not interpret it.
     pub members: Bytes,
     /// The streams, by name.
     pub streams: BTreeMap<String, StreamExtent>,
-    /// The group of the cluster.
+    /// The Raft group.
     pub group: GroupId,
 }
 
@@ -55,24 +54,24 @@ impl Codec for Header {
     }
 }
 
-/// What there is of a stream.
+/// The part of a stream that a snapshot covers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StreamExtent {
-    /// The offset that its next event will have.
+    /// The offset of the stream's next event.
     pub end: Offset,
-    /// Its segments in order, the last one cut at `end`.
+    /// The segments in order. The last one is included only up to `end`.
     pub segments: Vec<SegmentExtent>,
 }
 record!(StreamExtent { end, segments });
 
-/// One segment of a stream, as far as it counts.
+/// The part of a stream segment that a snapshot covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentExtent {
-    /// Offset of its first event.
+    /// The offset of the segment's first event.
     pub base: Offset,
-    /// How many of the file's bytes count.
+    /// The length of the covered prefix of the file.
     pub bytes: u64,
-    /// XXH3 (128 bits) of those.
+    /// The 128-bit XXH3 hash of that prefix.
     pub digest: u128,
 }
 record!(SegmentExtent { base, bytes, digest });

@@ -1,17 +1,18 @@
-//! Snapshots: everything as of one index, in one file, with the segments of the streams named by their digests.
+//! Snapshots. A snapshot is one file with the whole state at one index. It refers to the streams' segments by their
+//! digests.
 //!
-//! | what | bytes |
+//! | Part | Layout in bytes |
 //! |---|---|
-//! | magic and format | 12 |
-//! | blocks, one after the other | length u32, CRC-32C of all after it u32, kind u8, body |
+//! | Magic and format number | 12 |
+//! | A sequence of blocks | Length (u32), CRC-32C of the kind and body (u32), kind (u8), body |
 //!
-//! Integers of the frame are little-endian; bodies are in the machine's codec. The first block is the [`Header`], then
-//! come rows in order of table and key, and the last block says how many there were and what they sum up to. A file
-//! without its last block is none.
+//! The integers of a block's head are little-endian, and bodies use the state machine's codec. The first block is the
+//! [`Header`]. It is followed by the rows, ordered by table and key. The last block contains their count and checksums,
+//! and a file without it is invalid.
 //!
-//! In a data directory they lie under `snapshots`, named after their index with 20 digits; the stream's segments stay
-//! where they are. A bundle is a directory with a file `snapshot` and, under `streams`, those segments that whoever takes
-//! it does not have.
+//! A data directory stores snapshots under `snapshots`, named after their 20-digit index. The streams' segments are not
+//! copied there. A *bundle* is a directory with a file named `snapshot` and, under `streams`, the segments that its
+//! recipient lacks.
 
 mod block;
 mod directory;

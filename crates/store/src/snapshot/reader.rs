@@ -9,7 +9,7 @@ use super::block::{self, HEAD_BYTES, Kind};
 use super::{Error, Header};
 use crate::format::{Format, SNAPSHOT};
 
-/// Reads a snapshot from front to back, checking everything.
+/// Reads a snapshot sequentially and verifies it.
 pub struct Reader {
     file: Box<dyn File>,
     path: PathBuf,
@@ -42,16 +42,16 @@ impl Reader {
         })
     }
 
-    /// What it is of.
+    /// Returns the snapshot's header.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// Gives every row to `visit`, and at the end checks what they sum up to.
+    /// Calls `visit` for every row, and then verifies the rows' checksums.
     ///
     /// # Errors
-    /// See [`Error`], or what `visit` says.
+    /// See [`Error`]. Also returns the first error of `visit`.
     pub fn rows<E: From<Error>>(
         mut self,
         mut visit: impl FnMut(TableId, Bytes, Row) -> Result<(), E>,
@@ -102,7 +102,7 @@ fn read_row(body: &Bytes, reader: &mut codec::Reader<'_>) -> Result<(TableId, By
     let shape = Shape::decode(reader)?;
     let key = reader.bytes()?;
     let key = body.slice_ref(key);
-    // A copy: a row that is a slice of its block would keep all of the block.
+    // Copy the document, because a slice would keep the whole block in memory.
     let document = Bytes::copy_from_slice(reader.bytes()?);
     Ok((table, key, Row { shape, document }))
 }
@@ -117,7 +117,7 @@ fn next(file: &dyn File, path: &Path, at: &mut u64) -> Result<(Kind, Bytes), Err
     }
     let bytes = block::body_bytes(&head).map_err(damaged)?;
     let length = file.len().map_err(Error::disk(path))?;
-    // A length alone must not make this allocate.
+    // Check the declared length against the file's size before allocating.
     if begin + (HEAD_BYTES + bytes) as u64 > length {
         return Err(damaged("it ends within a block".to_owned()));
     }

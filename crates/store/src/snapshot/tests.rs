@@ -15,7 +15,7 @@ fn row(bytes: usize) -> Row {
     }
 }
 
-/// Rows of several tables, small and large, and one of the node's own.
+/// Returns a backend with small and large rows in several tables, including one node-local row.
 fn rows() -> MemoryBackend {
     let backend = MemoryBackend::default();
     let mut batch = vec![
@@ -176,7 +176,7 @@ mod hostile {
     use crate::allocations::peak_bytes;
     use crate::mutations::{cases, hostile};
 
-    /// A small snapshot, as its file.
+    /// Returns the file contents of a small snapshot.
     fn written() -> Vec<u8> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x");
@@ -190,7 +190,7 @@ mod hostile {
         std::fs::read(&path).unwrap()
     }
 
-    /// With the checksum that the block which begins there would have: else few come past it.
+    /// Recomputes the checksum of the first block. Otherwise, few inputs would get past the checksum.
     fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
         let at = crate::format::Format::PREFIX_BYTES;
         let length = bytes.get(at..).and_then(|rest| rest.first_chunk::<4>().copied());
@@ -213,9 +213,9 @@ mod hostile {
             let path = directory.path().join("x");
             std::fs::write(&path, &bytes).unwrap();
             let (read, peak) = peak_bytes(|| read_all(&path));
-            // A block is read as a whole, and a file that is shorter than its block says is no reason to make room for it.
+            // Blocks are read whole, but a declared length beyond the end of the file must not cause an allocation.
             prop_assert!(peak <= (1 << 20) + 64 * bytes.len(), "{peak} for {}", bytes.len());
-            // What a block says of itself is all that a checksum can hold against it: the header's words may be others.
+            // A header with a recomputed checksum can be valid even though its contents differ.
             prop_assert!(read.is_err() || bytes == original || reseal);
         }
     }

@@ -10,11 +10,11 @@ use crate::format::SNAPSHOT;
 use crate::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_SYNC_BYTES};
 use crate::state::View;
 
-/// Writes a snapshot of `view` to a file that must not exist, durable but for its name when it returns. The node's own
-/// rows are left out. Blocks.
+/// Writes a snapshot of `view` to a new file, omitting node-local rows. On return, the file's contents are durable, but
+/// its directory entry is not. Blocks.
 ///
 /// # Errors
-/// See [`Error`]; [`Error::Rows`] when the rows do not sum up to the header's digest.
+/// See [`Error`]. Returns [`Error::Rows`] if the rows do not match the header's digest.
 pub fn write(disk: &dyn Disk, path: &Path, header: &Header, view: &dyn View) -> Result<RowSums, Error> {
     let file = disk.create_new(path).map_err(Error::disk(path))?;
     let mut out = Out {
@@ -91,7 +91,7 @@ impl Out<'_> {
         self.bytes.clear();
         if self.at - self.synced >= SNAPSHOT_SYNC_BYTES {
             self.file.sync_data().map_err(Error::disk(self.path))?;
-            // Only another node will read it, if any does.
+            // Evict the data from the page cache, because it is read again only if another node needs the snapshot.
             self.file.forget_copy();
             self.synced = self.at;
         }

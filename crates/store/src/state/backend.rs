@@ -5,22 +5,23 @@ use machine::{Row, StateRead, TableId};
 
 use super::Error;
 
-/// What [`Backend::walk`] tells: how many removed rows were passed, and the row behind them. It goes on as long as that is true.
+/// The visitor of [`Backend::walk`]. It receives the number of deleted rows that were skipped and the next row, and
+/// returns whether to continue.
 pub type Walk<'a> = dyn FnMut(u64, Option<(&[u8], &Row)>) -> bool + 'a;
 
-/// A row to be written, or a key to be removed.
+/// A row to write, or a key to delete.
 pub type Write = (TableId, Bytes, Option<Row>);
 
-/// Where rows lie between checkpoints: the seam of the simulator. All calls block.
+/// The durable storage of checkpointed rows. The simulator substitutes its own implementation. All calls block.
 pub trait Backend: Send + Sync {
-    /// The row under `key`.
+    /// Returns the row under `key`.
     ///
     /// # Errors
     /// See [`Error`].
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error>;
 
-    /// Visits rows of one table in order of key, from `start` (included) to `end` (excluded; none: the end of the
-    /// table), or the other way round, until `visit` gives false.
+    /// Visits a table's rows in key order, or in descending order if `reverse` is set, until `visit` returns false.
+    /// `start` is inclusive and `end` is exclusive. Without `end`, the range extends to the end of the table.
     ///
     /// # Errors
     /// See [`Error`].
@@ -33,8 +34,9 @@ pub trait Backend: Send + Sync {
         visit: &mut dyn FnMut(&[u8], &Row) -> bool,
     ) -> Result<(), Error>;
 
-    /// As [`Backend::scan`]. `visit` also hears how many removed rows, about, were passed to come to a row, or to the end:
-    /// then there is no row. What is passed at little cost need not be counted.
+    /// Like [`Backend::scan`], but also passes `visit` the approximate number of deleted rows that were skipped before
+    /// each row. At the end of the range, `visit` is called without a row. Deleted rows that are cheap to skip need not
+    /// be counted.
     ///
     /// # Errors
     /// See [`Error`].
@@ -57,31 +59,32 @@ pub trait Backend: Send + Sync {
         Ok(())
     }
 
-    /// Writes all of `batch` or nothing, each key at most once; durable when it returns.
+    /// Writes `batch` atomically and durably. Each key may occur at most once.
     ///
     /// # Errors
-    /// See [`Error`]. Whether the batch was written is then unknown until the backend is opened again.
+    /// See [`Error`]. After an error, it is unknown whether the batch was written until the backend is reopened.
     fn write(&self, batch: Vec<Write>) -> Result<(), Error>;
 
-    /// How many rows there are, about, at little cost.
+    /// Returns a cheap estimate of the number of rows.
     fn rows_about(&self) -> u64;
 
-    /// All rows as they are now, whatever is written later. Holding it keeps what it shows from being given back.
+    /// Returns a snapshot of all rows that later writes do not affect. The space of those rows cannot be reclaimed
+    /// while the view exists.
     ///
     /// Must not be called during a [`Backend::write`]: fjall's background thread can expose a part of that batch.
     fn view(&self) -> Arc<dyn View>;
 
-    /// Reads again, from the disk and past every cache, the files that never change once they are written, and compares
-    /// them with what they were when it was last called.
+    /// Rereads the immutable files, bypassing the storage engine's caches, and compares them with their contents at the
+    /// previous call.
     ///
     /// # Errors
-    /// [`Error::Damaged`] names the file that is no longer the same.
+    /// Returns [`Error::Damaged`] with the name of a file that has changed.
     fn check_files(&self) -> Result<(), Error>;
 }
 
-/// Rows as of one moment.
+/// A consistent snapshot of the rows.
 pub trait View: StateRead + Send + Sync {
-    /// Visits every row of every table, in order of table and key, until `visit` gives false.
+    /// Visits every row of every table, ordered by table and key, until `visit` returns false.
     ///
     /// # Errors
     /// See [`Error`].

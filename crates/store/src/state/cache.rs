@@ -8,28 +8,28 @@ use parking_lot::Mutex;
 use super::key::HashedKey;
 use crate::limits::STATE_ROW_OVERHEAD_BYTES;
 
-/// Parts that the cache is cut into, so that readers seldom meet and no single step is long.
+/// The number of shards. Sharding reduces lock contention and keeps each eviction short.
 const SHARDS: usize = 64;
 
-/// Rows as the backend has them, by whole key, and keys known to have none. Bounded by bytes: what was not used for a
-/// generation is let go.
+/// A size-bounded cache of backend rows by full key, including negative entries for missing rows. Entries that are
+/// unused for one generation are evicted.
 ///
-/// Whatever it holds is the latest: writers must let it forget what they write.
+/// Invariant: every cached value is current, so writers must remove the keys that they write.
 pub(super) struct Cache {
     shards: Vec<Mutex<Shard>>,
 }
 
-// Without a random seed: which rows are read again from the backend must not differ from run to run.
+// The hasher has a fixed seed, so that the reads that reach the backend are the same in every run.
 type Generation = HashMap<Bytes, Option<Row>, FixedState>;
 
-/// Two generations: what is used lives in the young one; when that is full, it becomes the old one, and the old one is
-/// forgotten.
+/// A shard with two generations. Used entries move to the young generation. When that is full, it replaces the old
+/// generation, whose entries are evicted.
 struct Shard {
     young: Generation,
     old: Generation,
     young_bytes: usize,
     young_bytes_max: usize,
-    /// Keys asked for that were known here, and that were not.
+    /// The numbers of lookups that hit and missed this shard.
     hits: u64,
     misses: u64,
 }
@@ -51,7 +51,7 @@ impl Cache {
         }
     }
 
-    /// What is known about a key: its row, or that it has none.
+    /// Looks up a key. Returns `Some(None)` if the row is known not to exist, and `None` on a cache miss.
     pub(super) fn get(&self, whole: &HashedKey) -> Option<Option<Row>> {
         let mut shard = self.shards[shard_of(whole)].lock();
         let found = shard.get(whole);
@@ -62,7 +62,7 @@ impl Cache {
         found
     }
 
-    /// How many keys that were asked for were known here, and how many were not.
+    /// Returns the numbers of hits and misses.
     pub(super) fn hits_and_misses(&self) -> (u64, u64) {
         let each = self.shards.iter().map(|shard| {
             let shard = shard.lock();
@@ -71,13 +71,13 @@ impl Cache {
         each.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
-    /// Notes what a key has.
+    /// Caches a row, or the absence of a row.
     pub(super) fn set(&self, whole: &HashedKey, row: Option<Row>) {
         let key = Bytes::copy_from_slice(whole);
         self.shards[shard_of(whole)].lock().set(key, row);
     }
 
-    /// What is known about a key, for somebody who will write it: from now on, nothing is known.
+    /// Removes and returns the cached value of a key that is about to be written.
     pub(super) fn take(&mut self, whole: &HashedKey) -> Option<Option<Row>> {
         let shard = self.shards[shard_of(whole)].get_mut();
         let found = shard.take(whole);
@@ -90,7 +90,7 @@ impl Cache {
 }
 
 fn shard_of(whole: &HashedKey) -> usize {
-    // The top bits: the maps themselves use the low ones.
+    // Use the top bits, because the hash maps use the low ones.
     (whole.hash() >> 58) as usize % SHARDS
 }
 
@@ -105,7 +105,7 @@ impl Shard {
     }
 
     fn take(&mut self, whole: &[u8]) -> Option<Option<Row>> {
-        // It lies in one of the two, never in both.
+        // Invariant: a key is in at most one generation.
         let Some(row) = self.young.remove(whole) else {
             return self.old.remove(whole);
         };
@@ -114,7 +114,7 @@ impl Shard {
     }
 
     fn set(&mut self, whole: Bytes, row: Option<Row>) {
-        // Also when the new one is not kept: the old one is no longer true.
+        // Remove the stale value even if the new one is too large to cache.
         self.old.remove(&whole);
         let bytes = cost(&whole, &row);
         let before = self.young.get(&whole).map(|row| cost(&whole, row));
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(cache.get(&key(b"k")), Some(None));
         cache.take(&key(b"k"));
         assert_eq!(cache.get(&key(b"k")), None);
-        // Also when what was known before is of the old generation.
+        // The same applies if the previous value is in the old generation.
         for last in [Cache::forget_it, Cache::outgrow_it] {
             cache.set(&key(b"k"), row(1));
             let shard = shard_of(&key(b"k"));

@@ -4,13 +4,13 @@ use machine::StateError;
 
 use crate::format;
 
-/// Why the state could not be read or written.
+/// An error in reading or writing the state.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// What lies there is newer than this binary, or no state.
+    /// The directory has a newer format, or does not contain a state.
     #[error(transparent)]
     Format(#[from] format::Error),
-    /// A row is not one.
+    /// The stored data is corrupt.
     #[error(
         "the state in {} is damaged: {detail}",
         directory.display()
@@ -18,15 +18,15 @@ pub enum Error {
     Damaged {
         /// The state's directory.
         directory: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         detail: String,
     },
-    /// The store below failed.
+    /// The storage engine failed.
     #[error("the state's store in {}: {detail}", directory.display())]
     Store {
         /// The state's directory.
         directory: PathBuf,
-        /// What it said.
+        /// The engine's error message.
         detail: String,
     },
 }

@@ -1,6 +1,6 @@
-//! Rows in fjall: one keyspace, the key behind its table's number (big-endian, so that a table is one range), the
-//! document behind its shape (little-endian). Large rows lie in files of their own, to which the tables point, so that
-//! compaction moves only the pointers.
+//! The fjall backend. All rows are in one keyspace. Each key is prefixed with its table id, which is big-endian so that
+//! a table is one range. Each document is prefixed with its little-endian shape. Large rows are stored in separate blob
+//! files, so that compaction only moves pointers to them.
 
 mod errors;
 mod files;
@@ -32,20 +32,20 @@ use errors::guarded;
 use files::KnownFiles;
 use watch::{Bounds, Watch};
 
-/// The one keyspace.
+/// The name of the only keyspace.
 const KEYSPACE: &str = "rows";
-/// Where the format stands: shorter than any row's key, and before all of them.
+/// The key of the format marker. It is shorter than every row key, and sorts before all of them.
 const FORMAT_KEY: [u8; 1] = [0];
 const SHAPE_BYTES: usize = 2;
 
-/// How fjall is run.
+/// The configuration of fjall.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FjallOptions {
-    /// Bytes of its blocks that it keeps in memory.
+    /// The size of the block cache.
     pub cache_bytes: u64,
-    /// Threads that compact.
+    /// The number of compaction threads.
     pub threads: usize,
-    /// Files that it keeps open.
+    /// The maximum number of cached open files.
     pub files: usize,
 }
 
@@ -59,7 +59,7 @@ impl Default for FjallOptions {
     }
 }
 
-/// Rows in real files.
+/// A backend that stores rows on disk in fjall.
 pub struct FjallBackend {
     directory: PathBuf,
     database: Database,
@@ -67,7 +67,7 @@ pub struct FjallBackend {
     known: Mutex<KnownFiles>,
 }
 
-/// Its rows as of one moment.
+/// A snapshot of a [`FjallBackend`].
 struct FjallView {
     directory: PathBuf,
     snapshot: fjall::Snapshot,
@@ -75,7 +75,7 @@ struct FjallView {
 }
 
 impl FjallBackend {
-    /// Opens the store in `directory`, which is made if need be.
+    /// Opens or creates the store in `directory`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -105,12 +105,13 @@ impl FjallBackend {
         })
     }
 
-    /// Writes so many rows that a file of their own would be made of them at once: that file alone, synced, in place of the
-    /// journal, a list in memory, and then the file. They are in order of key, each once.
+    /// Ingests a large batch directly as synced table files. Such a batch would be flushed immediately anyway, so this
+    /// avoids writing it to the journal and the memtable first. The batch must be sorted by key, without duplicates.
     fn write_files(&self, batch: Vec<Write>) -> fjall::Result<()> {
         // Unlike a batch, an ingestion does not check whether a failed flush or compaction has poisoned the database.
         self.database.persist(PersistMode::Buffer)?;
-        // What lies in memory comes before it. Left to the end, it would not be told to those who cut the journal.
+        // The memtable's rows precede the batch. Rotate it now, because a flush at the end of the ingestion would not
+        // be reported to journal truncation.
         self.rows.rotate_memtable()?;
         let mut files = self.rows.start_ingestion()?;
         let mut stored = Vec::new();
@@ -124,7 +125,8 @@ impl FjallBackend {
                 None => files.write_tombstone(&*key)?,
             }
         }
-        // All files of large rows have their names by now, and must keep them once the end names them.
+        // All blob files exist by now. Their directory entries must be durable before `finish` publishes references to
+        // them.
         self.sync_large_rows()?;
         files.finish()
     }
@@ -134,7 +136,7 @@ impl FjallBackend {
     fn sync_large_rows(&self) -> fjall::Result<()> {
         let synced = File::open(self.rows.path().join(files::LARGE_ROWS)).and_then(|folder| folder.sync_all());
         match synced {
-            // A store from before large rows lay apart.
+            // The store predates key-value separation.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             synced => Ok(synced?),
         }
@@ -166,7 +168,7 @@ fn recover_database(directory: &Path, options: FjallOptions) -> fjall::Result<Da
             .cache_size(options.cache_bytes)
             .worker_threads(options.threads.max(1))
             .max_cached_files(Some(options.files.max(1)))
-            // Every batch says itself that it is to be synced.
+            // Each batch requests its own sync.
             .manual_journal_persist(true)
             .open()
     };
@@ -187,7 +189,8 @@ fn recover_database(directory: &Path, options: FjallOptions) -> fjall::Result<Da
 fn open_rows(database: &Database, directory: &Path) -> fjall::Result<Keyspace> {
     let is_new = !database.keyspace_exists(KEYSPACE);
     let rows = database.keyspace(KEYSPACE, || {
-        // Noted with the keyspace when it is made: one that an older binary made stays as it is.
+        // These options are stored when the keyspace is created, so a keyspace from an older binary retains its old
+        // options.
         KeyspaceCreateOptions::default()
             .max_memtable_size(FJALL_MEMTABLE_BYTES)
             .with_kv_separation(Some(
@@ -241,7 +244,7 @@ fn scan_range(
     Ok(())
 }
 
-/// The rows of one table, as the store has them.
+/// Returns the stored key bounds for a range of one table.
 fn bounds(table: TableId, start: &[u8], end: Option<&[u8]>) -> Bounds {
     let stored_key = |table, key| fjall::Slice::from(&*WholeKey::new(table, key));
     let to = match (end, table.0.checked_add(1)) {
@@ -252,7 +255,7 @@ fn bounds(table: TableId, start: &[u8], end: Option<&[u8]>) -> Bounds {
     (Bound::Included(stored_key(table, start)), to)
 }
 
-/// A row as the store has it, in place of what was in `stored`.
+/// Encodes a row in its stored form, replacing the contents of `stored`.
 fn stored_row(row: &Row, stored: &mut Vec<u8>) {
     stored.clear();
     stored.extend_from_slice(&row.shape.0.to_le_bytes());
@@ -312,7 +315,7 @@ impl Backend for FjallBackend {
         let bytes = |(_, key, row): &Write| key.len() + row.as_ref().map_or(0, |row| row.document.len());
         let bytes: usize = batch.iter().map(bytes).sum();
         let is_large = bytes as u64 > FJALL_MEMTABLE_BYTES;
-        // A batch waits where compaction does not follow, and may stand in any order; files of its own do neither.
+        // Unlike a batch, an ingestion requires sorted keys and does not stall when compaction falls behind.
         let may_be_files = || {
             let in_order = batch.is_sorted_by(|one, next| (one.0, &one.1) < (next.0, &next.1));
             in_order && self.rows.l0_table_count() < FJALL_FILES_MAX
@@ -369,7 +372,7 @@ impl View for FjallView {
         let mut all = guarded(&self.directory, || Ok(self.snapshot.iter(&self.rows)))?;
         while let Some((key, value)) = next_item(&self.directory, &mut all, false)? {
             let Some((table, key)) = key.split_first_chunk::<TABLE_BYTES>() else {
-                // The format's own key.
+                // Skip the format marker.
                 continue;
             };
             let row = to_row(&self.directory, &value)?;

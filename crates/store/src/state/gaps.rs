@@ -1,6 +1,7 @@
-//! Where no rows lie: scans pass removed rows once, and remember between which keys there was nothing else.
+//! A cache of *gaps*: key ranges that contain only deleted rows. A scan steps over those rows once, and later scans
+//! seek past them.
 //!
-//! All of it may be forgotten at any time; what is here is true until a row is written in between.
+//! Any gap may be evicted at any time. A gap remains valid until a row is written inside it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,19 +10,20 @@ use machine::TableId;
 
 use crate::limits::{STATE_GAP_ROWS_MIN, STATE_GAPS_MAX};
 
-/// Ranges of keys without rows, by table and first key. They neither overlap nor touch.
+/// The key ranges without rows, by table and start key. Invariant: the ranges neither overlap nor touch.
 #[derive(Default)]
 pub(super) struct Gaps(BTreeMap<TableId, BTreeMap<Vec<u8>, Gap>>);
 
-/// What lies behind a gap's first key.
+/// A gap, without its start key.
 struct Gap {
-    /// The first key behind it; none: it reaches to the end of the table.
+    /// The exclusive end key, or `None` for the end of the table.
     end: Option<Vec<u8>>,
-    /// Removed rows in it, about.
+    /// The approximate number of deleted rows in the gap.
     removed: u64,
 }
 
-/// Keys of one table from `start` (included) to `end` (excluded; none: the end of the table).
+/// A key range of one table. `start` is inclusive and `end` is exclusive. Without `end`, the range extends to the end
+/// of the table.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct KeyRange {
     pub start: Vec<u8>,
@@ -40,7 +42,7 @@ impl KeyRange {
         !is_before(&self.start, self.end.as_deref())
     }
 
-    /// Lets go of all up to `key` and of that, as seen by a scan.
+    /// Removes `key` and everything before it in scan order from the range.
     pub(super) fn begin_behind(&mut self, key: &[u8], reverse: bool) {
         match (reverse, &mut self.end) {
             (false, _) => set_after(&mut self.start, key),
@@ -52,7 +54,7 @@ impl KeyRange {
         }
     }
 
-    /// Lets go of `key` and of all behind it, as seen by a scan.
+    /// Removes `key` and everything after it in scan order from the range.
     pub(super) fn end_before(&mut self, key: &[u8], reverse: bool) {
         match reverse {
             false => self.end = Some(key.to_vec()),
@@ -60,7 +62,8 @@ impl KeyRange {
         }
     }
 
-    /// Leaves what a scan comes to before `gap`, which lies within, and gives the rest, from that on.
+    /// Splits the range at `gap`, which must be within it. Retains the part before the gap in scan order, and returns
+    /// the rest, including the gap.
     pub(super) fn split_off(&mut self, gap: &KeyRange, reverse: bool) -> KeyRange {
         let mut rest = self.clone();
         match reverse {
@@ -78,7 +81,7 @@ impl KeyRange {
 }
 
 impl Gaps {
-    /// Cuts off a gap at the side where a scan of `range` begins, and says whether there was one.
+    /// Removes a gap from the side of `range` at which a scan starts. Returns whether there was such a gap.
     pub(super) fn cut(&self, table: TableId, range: &mut KeyRange, reverse: bool) -> bool {
         let Some(gaps) = self.0.get(&table) else {
             return false;
@@ -104,13 +107,13 @@ impl Gaps {
         };
         match &gap.end {
             Some(end) => range.start.clone_from(end),
-            // Nothing is left.
+            // The gap extends to the end of the table, so the range becomes empty.
             None => range.end = Some(range.start.clone()),
         }
         true
     }
 
-    /// The gap within `range` that a scan comes to first.
+    /// Returns the first gap within `range` in scan order.
     pub(super) fn first(&self, table: TableId, range: &KeyRange, reverse: bool) -> Option<KeyRange> {
         let gaps = self.0.get(&table)?;
         let (start, gap) = if reverse {
@@ -127,14 +130,14 @@ impl Gaps {
         })
     }
 
-    /// Notes that a scan found no row in `range`, but so many that were removed.
+    /// Records that a scan found no rows in `range`, and skipped about `removed` deleted rows.
     pub(super) fn add(&mut self, table: TableId, range: KeyRange, mut removed: u64) {
         if range.is_empty() {
             return;
         }
         let gaps = self.0.entry(table).or_default();
         let KeyRange { mut start, mut end } = range;
-        // Those that touch it or overlap it become one with it.
+        // Merge all gaps that touch or overlap the new one.
         loop {
             let mut reached = match &end {
                 Some(end) => gaps.range::<[u8], _>((Bound::Unbounded, Bound::Included(&end[..]))),
@@ -149,7 +152,7 @@ impl Gaps {
                 break;
             };
             let beside = gap.end.as_ref() == Some(&start) || end.as_ref() == Some(&first);
-            // What overlaps was counted twice.
+            // Overlapping gaps count the same rows, so their counts must not be added.
             removed = if beside {
                 removed.saturating_add(gap.removed)
             } else {
@@ -167,7 +170,7 @@ impl Gaps {
         gaps.insert(start, Gap { end, removed });
     }
 
-    /// A row is written under `key`: what lies to both sides of it is still empty.
+    /// Splits the gap that contains `key`, because a row is being written there.
     pub(super) fn split(&mut self, table: TableId, key: &[u8]) {
         let Some(gaps) = self.0.get_mut(&table) else {
             return;
@@ -176,8 +179,9 @@ impl Gaps {
         let Some((start, gap)) = found.next_back().filter(|(_, gap)| is_before(key, gap.end.as_deref())) else {
             return;
         };
-        // On which side the removed rows lie is not known. A part that is split again and again without another scan
-        // that finds many is forgotten: going round a gap costs more than going through a few removed rows.
+        // It is unknown which side contains the deleted rows, so each side is assigned half. A part that is split
+        // repeatedly is eventually dropped, because seeking past a gap costs more than stepping over a few deleted
+        // rows.
         let removed = gap.removed / 2;
         let start = start.clone();
         let end = gap.end.replace(key.to_vec());
@@ -201,18 +205,18 @@ impl Gaps {
     }
 }
 
-/// The last gap that begins before `end`; none: the end of the table.
+/// Returns the last gap that starts before `end`. `None` denotes the end of the table.
 fn below<'a>(gaps: &'a BTreeMap<Vec<u8>, Gap>, end: Option<&[u8]>) -> Option<(&'a Vec<u8>, &'a Gap)> {
     let end = end.map_or(Bound::Unbounded, Bound::Excluded);
     gaps.range::<[u8], _>((Bound::Unbounded, end)).next_back()
 }
 
-/// Whether a key lies before an end; none: the end of the table.
+/// Returns whether `key` is before `end`. `None` denotes the end of the table.
 fn is_before(key: &[u8], end: Option<&[u8]>) -> bool {
     end.is_none_or(|end| key < end)
 }
 
-/// Makes `after` the first key behind `key`.
+/// Sets `after` to the smallest key that is greater than `key`.
 fn set_after(after: &mut Vec<u8>, key: &[u8]) {
     after.clear();
     after.reserve(key.len() + 1);
@@ -220,7 +224,7 @@ fn set_after(after: &mut Vec<u8>, key: &[u8]) {
     after.push(0);
 }
 
-/// Forgets the half that spares scans the least.
+/// Evicts the half of the gaps that has the fewest deleted rows.
 fn forget_half(gaps: &mut BTreeMap<Vec<u8>, Gap>) {
     let mut removed: Vec<u64> = gaps.values().map(|gap| gap.removed).collect();
     let middle = removed.len() / 2;

@@ -7,21 +7,21 @@ use bytes::Bytes;
 use foldhash::quality::FixedState;
 use machine::TableId;
 
-/// Bytes of a table's number before a row's key.
+/// The size of the table id that precedes a row's key.
 pub(super) const TABLE_BYTES: usize = 4;
-/// Keys up to this length are put together without touching the heap.
+/// Keys up to this length are built without a heap allocation.
 const SHORT_KEY_BYTES: usize = 124;
-/// Whole keys up to this length lie within the map that keeps them.
+/// Full keys up to this length are stored inline in a map.
 const WITHIN_BYTES: usize = 38;
 
-// Without a random seed: nothing differs from run to run.
+// The hasher has a fixed seed, so that behavior is the same in every run.
 const HASHER: FixedState = FixedState::with_seed(0);
 
-/// A row's whole key: its table's number (big-endian, so that a table is one range), then its key.
+/// A row's full key: its table id followed by its key. The id is big-endian, so that a table is one range.
 pub(super) struct WholeKey {
     short: [u8; TABLE_BYTES + SHORT_KEY_BYTES],
     bytes: usize,
-    /// In place of `short`, where that is too short.
+    /// Used instead of `short` if the key does not fit.
     long: Vec<u8>,
 }
 
@@ -53,7 +53,7 @@ impl Deref for WholeKey {
     }
 }
 
-/// A whole key and its hash, which is made once for all the maps in which the key is looked for.
+/// A full key with its hash, which is computed once for all map lookups.
 pub(super) struct HashedKey {
     whole: WholeKey,
     hash: u64,
@@ -79,7 +79,7 @@ impl Deref for HashedKey {
     }
 }
 
-/// A whole key in a map. A short one lies where the map has it, and so is compared without a look at another place in memory.
+/// A full key that is stored in a map. Short keys are stored inline, so comparing them needs no pointer dereference.
 #[derive(Clone)]
 pub(super) enum KeptKey {
     Within(u8, [u8; WITHIN_BYTES]),
@@ -87,7 +87,7 @@ pub(super) enum KeptKey {
 }
 
 impl KeptKey {
-    /// `copy` makes the copy of one that lies apart.
+    /// Creates a stored key. `copy` is called to copy a key that is too long to store inline.
     pub(super) fn new(whole: &[u8], copy: impl FnOnce(&[u8]) -> Bytes) -> KeptKey {
         let mut within = [0; WITHIN_BYTES];
         match within.get_mut(..whole.len()) {
@@ -111,7 +111,7 @@ impl Deref for KeptKey {
     }
 }
 
-// It is found, compared and ordered as its bytes are.
+// Lookups, equality and ordering use the key's bytes.
 impl Borrow<[u8]> for KeptKey {
     fn borrow(&self) -> &[u8] {
         self
@@ -138,11 +138,11 @@ impl PartialOrd for KeptKey {
     }
 }
 
-/// The table and the key in it.
+/// Splits a full key into its table and its row key.
 pub(super) fn parts(whole: &[u8]) -> (TableId, &[u8]) {
     match whole.split_first_chunk::<TABLE_BYTES>() {
         Some((table, key)) => (TableId(u32::from_be_bytes(*table)), key),
-        // None is ever made so short.
+        // This is unreachable, because every full key starts with a table id.
         None => (TableId(0), whole),
     }
 }

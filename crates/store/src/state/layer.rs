@@ -10,53 +10,53 @@ use super::key::{HashedKey, KeptKey, TABLE_BYTES, WholeKey, parts};
 use super::packed::Packed;
 use crate::limits::STATE_ROW_OVERHEAD_BYTES;
 
-/// A row with its hash, which whoever replaces it asks for.
+/// A row with its hash, which is needed when the row is replaced.
 pub(super) type Hashed = (Row, RowHash);
 
-/// Rows in the order of their first writing, each with its whole key; none: removed.
+/// Full keys and rows, in the order in which each key was first written. `None` is a deleted row.
 type Entries = Vec<(KeptKey, Option<Hashed>)>;
 
-/// The last row under each key that was written between two checkpoints.
+/// The last row that was written under each key between two checkpoints.
 ///
-/// Whoever applies finds single rows by their places; their order is made up only when somebody scans, or when a checkpoint
-/// writes them.
+/// Apply accesses single rows by their position. The key order is computed lazily, when a scan or a checkpoint needs
+/// it.
 #[derive(Default)]
 pub(super) struct Layer {
     rows: Entries,
     bytes: usize,
-    /// Documents, and keys that are long.
+    /// The storage for documents and long keys.
     packed: Packed,
     order: RwLock<Order>,
 }
 
-/// Places of rows in order of key.
+/// The positions of a layer's rows, sorted by key.
 #[derive(Default)]
 struct Order {
-    /// Those of the first rows that came.
+    /// The sorted positions of the rows that existed at the last full sort.
     early: Vec<usize>,
-    /// Those of the rows behind them, by whole key.
+    /// The positions of the rows that were added since then, by full key.
     late: BTreeMap<KeptKey, usize>,
 }
 
-/// A layer's rows in order of key.
+/// A view of a layer's rows in key order.
 pub(super) struct Ordered<'a> {
     layer: &'a Layer,
     order: RwLockReadGuard<'a, Order>,
 }
 
 impl Layer {
-    /// Whether that place is the key's.
+    /// Returns whether the row at the given position has the key `whole`.
     pub(super) fn has(&self, place: u32, whole: &HashedKey) -> bool {
         let found = self.rows.get(place as usize);
         found.is_some_and(|(kept, _)| **kept == **whole)
     }
 
-    /// The row at a place; none: removed.
+    /// Returns the row at a position, or `None` if it is deleted.
     pub(super) fn row(&self, place: u32) -> Option<&Hashed> {
         self.rows.get(place as usize)?.1.as_ref()
     }
 
-    /// Sets the row of a key that has none here yet, and gives its place.
+    /// Adds a row for a key that is not yet in this layer, and returns its position.
     pub(super) fn push(&mut self, whole: &HashedKey, row: Option<Hashed>) -> u32 {
         self.bytes += cost(whole, row.as_ref());
         let key = KeptKey::new(whole, |whole| self.packed.copy(whole, self.bytes));
@@ -65,7 +65,7 @@ impl Layer {
         (self.rows.len() - 1) as u32
     }
 
-    /// Sets the row at the place of its key, and gives the hash of the one before.
+    /// Replaces the row at its key's position, and returns the hash of the previous row.
     pub(super) fn replace(&mut self, place: u32, whole: &HashedKey, row: Option<Hashed>) -> Option<RowHash> {
         let (_, there) = self.rows.get_mut(place as usize)?;
         self.bytes += cost(whole, row.as_ref());
@@ -74,7 +74,7 @@ impl Layer {
         before.map(|(_, hash)| hash)
     }
 
-    /// Without rows, for the next ones: its memory is kept.
+    /// Removes all rows, but retains the allocations for reuse.
     pub(super) fn cleared(mut self) -> Layer {
         self.rows.clear();
         self.packed.clear();
@@ -83,7 +83,7 @@ impl Layer {
         self
     }
 
-    /// Bytes that it takes in memory, roughly.
+    /// Returns the approximate memory usage in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -92,7 +92,7 @@ impl Layer {
         self.rows.len()
     }
 
-    /// All rows, in order of table and key.
+    /// Returns all writes, ordered by table and key.
     pub(super) fn writes(&self) -> Vec<Write> {
         let ordered = self.ordered();
         let places = Places::new(&self.rows, &ordered.order, None, None, false);
@@ -108,7 +108,8 @@ impl Layer {
     }
 
     pub(super) fn ordered(&self) -> Ordered<'_> {
-        // A reader in whose visit the layer is read again must not wait for a writer that waits for it.
+        // Use a recursive read lock. A scan's visitor may read this layer again, and would otherwise deadlock with a
+        // waiting writer.
         let order = self.order.read_recursive();
         if order.known() == self.rows.len() {
             return Ordered { layer: self, order };
@@ -123,7 +124,7 @@ impl Layer {
     }
 }
 
-/// The row, its document packed with the others.
+/// Returns the row with its document copied into the layer's storage.
 fn packed(packed: &mut Packed, row: Option<Hashed>, wanted: usize) -> Option<Hashed> {
     row.map(|(row, hash)| {
         let document = packed.copy(&row.document, wanted);
@@ -132,16 +133,16 @@ fn packed(packed: &mut Packed, row: Option<Hashed>, wanted: usize) -> Option<Has
 }
 
 impl Order {
-    /// How many rows it knows: the first that came.
+    /// Returns the number of rows that are ordered. They are always the first rows of the layer.
     fn known(&self) -> usize {
         self.early.len() + self.late.len()
     }
 
-    /// Puts those in their places that have come since.
+    /// Adds the rows that were written since the last call to the order.
     fn learn(&mut self, rows: &Entries) {
         let known = self.known();
-        // Whoever scans waits for this, and whoever applies may wait for them: many are sorted, which needs no memory of its
-        // own for each.
+        // Scans wait for this, and apply may wait for the scans. If there are many new rows, a full sort is used, which
+        // avoids an allocation per row.
         if rows.len() - known > known / 8 {
             self.early = in_order(rows);
             self.late.clear();
@@ -152,9 +153,10 @@ impl Order {
     }
 }
 
-/// The places of all rows, in order of key.
+/// Returns the positions of all rows, sorted by key.
 ///
-/// Keys lie all over memory, and most begin alike: what comes behind their common beginning is copied and compared first.
+/// The keys are scattered in memory, and most share a prefix. The 16 bytes after the common prefix are therefore copied
+/// and compared first.
 fn in_order(rows: &Entries) -> Vec<usize> {
     let keys = || rows.iter().map(|(whole, _)| whole);
     let first = keys().next().map(|whole| whole.to_vec()).unwrap_or_default();
@@ -174,12 +176,13 @@ fn key_at(rows: &Entries, place: usize) -> Option<&[u8]> {
     rows.get(place).map(|(whole, _)| &**whole)
 }
 
-/// How many bytes both begin with.
+/// Returns the length of the common prefix.
 fn alike(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
-/// The bytes from `at` on as a number that orders as they do, but for those behind and for zeros at their end.
+/// Returns 16 bytes of the key from `at` on, zero-padded, as a number. The numbers sort like the keys, but keys that
+/// differ only in later bytes or in trailing zeros compare as equal.
 fn sixteen(whole: &[u8], at: usize) -> u128 {
     let mut sixteen = [0; 16];
     let rest = whole.get(at..).unwrap_or_default();
@@ -189,7 +192,8 @@ fn sixteen(whole: &[u8], at: usize) -> u128 {
 }
 
 impl Ordered<'_> {
-    /// Rows of one table from `start` (included) to `end` (excluded; none: the end of the table), or the other way.
+    /// Returns a table's rows in key order, or in descending order if `reverse` is set. `start` is inclusive and `end`
+    /// is exclusive. Without `end`, the range extends to the end of the table.
     pub(super) fn range(&self, table: TableId, start: &[u8], end: Option<&[u8]>, reverse: bool) -> Range<'_> {
         let start = WholeKey::new(table, start);
         let end = match (end, table.0.checked_add(1)) {
@@ -203,19 +207,19 @@ impl Ordered<'_> {
     }
 }
 
-/// Some rows of a layer in order of key, or the other way: the key in its table, and what is there.
+/// An iterator over a key range of a layer. It yields each key, without its table id, and its row.
 pub(super) struct Range<'a> {
     rows: &'a Entries,
     places: Places<'a>,
 }
 
-/// A row of a layer.
+/// A key and its row, or `None` if the row is deleted.
 pub(super) type Item<'a> = (&'a [u8], Option<&'a Row>);
 
 impl<'a> Iterator for Range<'a> {
     type Item = Item<'a>;
 
-    // Asked for each row of a scan.
+    // This is called for every row of a scan.
     #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
         let (whole, row) = self.rows.get(self.places.next()?)?;
@@ -223,18 +227,18 @@ impl<'a> Iterator for Range<'a> {
     }
 }
 
-/// The places of such rows.
+/// An iterator over row positions in key order, which merges the two parts of an [`Order`].
 struct Places<'a> {
     rows: &'a Entries,
     early: &'a [usize],
     late: btree_map::Range<'a, KeptKey, usize>,
-    /// The next of the late ones.
+    /// The next position from `late`.
     next_late: Option<usize>,
     reverse: bool,
 }
 
 impl<'a> Places<'a> {
-    /// `start`, `end`: whole keys; none: all there are.
+    /// `start` and `end` are full keys. `None` means unbounded.
     fn new(rows: &'a Entries, order: &'a Order, start: Option<&[u8]>, end: Option<&[u8]>, reverse: bool) -> Self {
         let before = |bound: &[u8]| order.early.partition_point(|place| key_at(rows, *place) < Some(bound));
         let (from, until) = (start.map_or(0, before), end.map_or(order.early.len(), before));
@@ -353,7 +357,8 @@ mod tests {
     fn rows_of_many_lengths_are_ordered_as_their_keys_are() {
         let mut layer = Layer::default();
         let mut expected: std::collections::BTreeSet<Vec<u8>> = std::collections::BTreeSet::new();
-        // Many, a few behind them, and many again: each way of learning an order, keys that begin others and zeros at ends.
+        // Large and small rounds exercise both ways of updating the order. The keys include prefixes of other keys and
+        // trailing zeros.
         for (from, until) in [(0_u32, 3000), (3000, 3010), (3010, 9000)] {
             for number in from..until {
                 let scattered = number.wrapping_mul(2_654_435_761);

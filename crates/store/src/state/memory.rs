@@ -11,13 +11,13 @@ use super::{Backend, Error, View};
 
 type Tables = BTreeMap<TableId, BTreeMap<Bytes, Row>>;
 
-/// Rows in memory, durable as long as the value lives: for simulations and tests.
+/// An in-memory backend for simulations and tests. Its rows are lost when it is dropped.
 #[derive(Debug, Default)]
 pub struct MemoryBackend {
     tables: RwLock<Tables>,
 }
 
-/// A copy of them as of one moment.
+/// A point-in-time copy of all tables.
 struct MemoryView(Tables);
 
 impl Backend for MemoryBackend {

@@ -1,9 +1,9 @@
-//! The state: rows in memory as they are now, over a backend that holds them as of the last checkpoint.
+//! The state: the current rows in memory, layered over a backend that stores the rows as of the last checkpoint.
 //!
-//! Writes gather in memory. A checkpoint takes all of them at one moment and writes them in one atomic, durable batch while
-//! new writes gather; the log holds what a crash would lose meanwhile. What the last checkpoints wrote stays in memory, within
-//! a bound, since what was just written is often wanted again. Reads look there, into a bounded cache of single rows that were
-//! read, and into the backend, in this order.
+//! Writes accumulate in memory. A checkpoint freezes them and writes them in one atomic, durable batch, while new
+//! writes continue to accumulate. The log covers anything that a crash would lose. The rows of recent checkpoints stay
+//! in memory up to a limit, because recently written rows are often needed again. A read checks these in-memory rows
+//! first, then a bounded cache of previously read rows, and then the backend.
 
 mod backend;
 mod cache;
@@ -36,11 +36,11 @@ use layer::{Hashed, Layer};
 use rows::Rows;
 use scan::Scan;
 
-/// How the state is kept.
+/// The configuration of the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateOptions {
-    /// Bytes of rows kept in memory beside those not yet written: half for rows that were written lately, half for rows that
-    /// were read.
+    /// The memory for cached rows, excluding those that have not yet been checkpointed. Half is for recently written
+    /// rows, and half for recently read rows.
     pub cache_bytes: usize,
 }
 
@@ -52,25 +52,25 @@ impl Default for StateOptions {
     }
 }
 
-/// All rows as of now. Any number may read at once; whoever writes needs it alone.
+/// The current rows of all tables. Reads may be concurrent, but writes require exclusive access.
 pub struct State {
     backend: Arc<dyn Backend>,
     rows: Rows,
-    /// Bytes of rows that are kept once they are written.
+    /// The maximum size of the checkpointed rows that stay in memory.
     rows_bytes_max: usize,
-    /// What is on its way to the backend.
+    /// The rows of the checkpoint in progress.
     frozen: Option<Arc<Layer>>,
-    /// What was read from the backend and not written since.
+    /// The rows that were read from the backend and have not been written since.
     cache: Cache,
-    /// Where scans have found nothing but removed rows.
+    /// The key ranges in which scans have found only deleted rows.
     gaps: Mutex<Gaps>,
     spare: Spare,
 }
 
-/// Memory of an earlier checkpoint for the rows of a later one.
+/// The allocation of an earlier checkpoint, retained for reuse by a later one.
 type Spare = Arc<Mutex<Option<Layer>>>;
 
-/// The rows of one moment on their way to the backend. Holds no borrow of the state.
+/// A frozen set of rows that is to be written to the backend. It does not borrow the state.
 #[must_use = "until it is written and finished, no other checkpoint can begin"]
 pub struct Checkpoint {
     backend: Arc<dyn Backend>,
@@ -85,14 +85,15 @@ pub struct Written {
 }
 
 impl Written {
-    /// Everything as of the checkpoint, as it lies on disk now.
+    /// Returns a view of the rows on disk as of this checkpoint.
     #[must_use]
     pub fn view(&self) -> Arc<dyn View> {
         self.view.clone()
     }
 }
 
-/// Memory that checkpoints needed. Dropping it takes time in proportion to its rows: do that where nobody waits.
+/// The memory of checkpoints that is no longer needed. Dropping it takes time proportional to its rows, so drop it off
+/// the critical path.
 #[must_use = "dropping it takes time: do it away from the apply thread"]
 pub struct Retired {
     rows: Vec<Arc<Layer>>,
@@ -110,7 +111,7 @@ impl Drop for Retired {
 }
 
 impl State {
-    /// The state as of the backend's last checkpoint.
+    /// Opens the state as of the backend's last checkpoint.
     #[must_use]
     pub fn open(backend: Arc<dyn Backend>, options: StateOptions) -> State {
         State {
@@ -135,10 +136,10 @@ impl State {
         self.set(table, key, None);
     }
 
-    /// Writes a row, whose hash comes with it, or removes it; gives the hash of what was there before.
+    /// Writes a row with its precomputed hash, or deletes the row. Returns the hash of the previous row.
     ///
     /// # Errors
-    /// The disk failed; nothing was written.
+    /// Fails if the previous row cannot be read. In that case, nothing is written.
     pub fn replace(
         &mut self,
         table: TableId,
@@ -166,45 +167,44 @@ impl State {
         let whole = HashedKey::new(table, key);
         let cache = &mut self.cache;
         let Ok(_before) = self.rows.replace(&whole, row, || {
-            // It is wrong from now on, and would be believed once the row is no longer kept.
+            // Invalidate the cached value. It would otherwise be returned after the new row is evicted from memory.
             cache.take(&whole);
             Ok::<_, Infallible>(None)
         });
     }
 
-    /// What lies under it.
+    /// Returns the backend.
     #[must_use]
     pub fn backend(&self) -> Arc<dyn Backend> {
         self.backend.clone()
     }
 
-    /// Bytes of rows, roughly, that the next checkpoint would write.
+    /// Returns the approximate size of the rows that the next checkpoint would write.
     #[must_use]
     pub fn dirty_bytes(&self) -> usize {
         self.rows.new_ones().bytes()
     }
 
-    /// Reads that neither found what was written of late, since the state was opened: those that the row cache answered,
-    /// and those that went to the backend.
+    /// Returns the hits and misses of the read cache since the state was opened. Reads of recently written rows count
+    /// as neither.
     #[must_use]
     pub fn cache_hits_and_misses(&self) -> (u64, u64) {
         self.cache.hits_and_misses()
     }
 
-    /// Rows in the backend, about: those that were removed or written over may still count.
+    /// Returns the approximate number of rows in the backend. Deleted and overwritten rows may still be counted.
     #[must_use]
     pub fn rows_about(&self) -> u64 {
         self.backend.rows_about()
     }
 
-    /// Whether a checkpoint is under way, so that none can begin.
+    /// Returns whether a checkpoint is in progress, which prevents another from starting.
     #[must_use]
     pub fn is_freezing(&self) -> bool {
         self.frozen.is_some()
     }
 
-    /// Takes all that was written since the last checkpoint, to be written to the backend. None while another
-    /// checkpoint is under way.
+    /// Starts a checkpoint with all writes since the last one. Returns `None` if another checkpoint is in progress.
     pub fn freeze(&mut self) -> Option<Checkpoint> {
         if self.frozen.is_some() {
             return None;
@@ -218,9 +218,10 @@ impl State {
         })
     }
 
-    /// Ends a checkpoint: its rows stay in memory, and those of the oldest are let go that there is no room for.
+    /// Completes a checkpoint. Its rows stay in memory, and the rows of the oldest checkpoints are evicted if they
+    /// exceed the limit.
     pub fn finish(&mut self, written: Written) -> Retired {
-        // One that belongs to another state proves nothing about this one.
+        // A checkpoint of another `State` must not complete this state's checkpoint.
         let ours = self.frozen.take_if(|frozen| Arc::ptr_eq(frozen, &written.rows));
         let rows = match ours {
             Some(_) => self.rows.shrink(self.rows_bytes_max),
@@ -232,19 +233,19 @@ impl State {
 }
 
 impl Checkpoint {
-    /// How many rows it writes.
+    /// Returns the number of rows to write.
     #[must_use]
     pub fn rows(&self) -> usize {
         self.rows.len()
     }
 
-    /// Writes the rows, all or none. Blocks: run it on a worker.
+    /// Writes the rows atomically. This blocks, so run it on a worker thread.
     ///
     /// # Errors
-    /// See [`Error`]. The state can then make no checkpoint any more, and the node must stop.
+    /// See [`Error`]. After an error, no further checkpoint is possible and the node must stop.
     pub fn write(self) -> Result<Written, Error> {
         self.backend.write(self.rows.writes())?;
-        // No other checkpoint can be written before this one is finished: the view shows this one exactly.
+        // No other checkpoint can be written until this one is finished, so the view shows exactly this one.
         let view = self.backend.view();
         Ok(Written { rows: self.rows, view })
     }
@@ -275,7 +276,7 @@ impl StateRead for State {
         if end.is_some_and(|end| end <= start) {
             return Ok(());
         }
-        // What earlier checkpoints wrote lies in the backend.
+        // The rows of earlier checkpoints are already in the backend.
         let layers = [
             Some(self.rows.new_ones().ordered()),
             self.frozen.as_ref().map(|frozen| frozen.ordered()),

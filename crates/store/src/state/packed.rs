@@ -1,30 +1,32 @@
 use bytes::{Bytes, BytesMut};
 
-/// Bytes of a block.
+/// Size of one arena block, in bytes.
 const BLOCK_BYTES: usize = 64 << 10;
-/// Larger pieces lie for themselves, so that little of a block is left over behind them.
+/// Larger values get their own allocation, which limits the unused space at the end of a block.
 const PIECE_BYTES_MAX: usize = BLOCK_BYTES / 16;
-/// Bytes that may have been packed beside twice those that are still wanted.
+/// Number of bytes that the arena may hold in addition to twice the live bytes.
 const STALE_BYTES: usize = 8 << 20;
 
-/// Memory for many small pieces that are let go of together: cut from one block after the other, so that none needs an
-/// allocation, nor a release, of its own. Releases are what costs: one by one, by another thread, long after, each touches
-/// memory that no cache holds any more.
+/// An arena for many small values that are freed together. Values are sliced from consecutive blocks, so they are not
+/// allocated or freed individually. Individual frees are expensive: they happen much later on another thread, and each
+/// one touches memory that is no longer in the CPU cache.
 ///
-/// A block lives as long as any piece of it.
+/// A block stays allocated as long as any value in it is referenced.
 #[derive(Default)]
 pub(super) struct Packed {
     block: BytesMut,
     bytes: usize,
-    /// Blocks without room for more.
+    /// Blocks with no space left.
     full: Vec<BytesMut>,
-    /// Blocks of an earlier use. The system clears each page that it gives, so memory that is used again is cheaper.
+    /// Recycled blocks. The OS zeroes every page that it allocates, so reusing memory is cheaper.
     empty: Vec<BytesMut>,
 }
 
 impl Packed {
-    /// A copy of a piece. `wanted`: bytes that are still in use of all that was packed; where far more was, since pieces were
-    /// replaced again and again, the copy lies for itself, and so keeps nothing else in memory.
+    /// Copies `piece` into the arena.
+    ///
+    /// `wanted` is the number of arena bytes that are still in use. If repeated overwrites have made the arena much
+    /// larger than that, the copy gets its own allocation, so that it does not keep a block alive.
     pub(super) fn copy(&mut self, piece: &[u8], wanted: usize) -> Bytes {
         if piece.len() > PIECE_BYTES_MAX || self.bytes / 2 > wanted + STALE_BYTES / 2 {
             return Bytes::copy_from_slice(piece);
@@ -39,7 +41,7 @@ impl Packed {
         self.block.split().freeze()
     }
 
-    /// Begins anew with the memory of the blocks of which no piece is left.
+    /// Resets the arena, and recycles the blocks that are no longer referenced.
     pub(super) fn clear(&mut self) {
         let block = std::mem::take(&mut self.block);
         let blocks = self.full.drain(..).chain([block]);

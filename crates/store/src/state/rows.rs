@@ -7,27 +7,28 @@ use machine::RowHash;
 use super::key::HashedKey;
 use super::layer::{Hashed, Layer};
 
-/// Parts that the index is cut into, so that none of them takes long to grow.
+/// Number of index shards. Sharding limits the time that one resize takes.
 const SHARDS: usize = 64;
 
-/// Rows that lie in memory since they were written: those of the next checkpoint, and those of some before it.
+/// Recently written rows in memory: the dirty rows for the next checkpoint, and the rows of some earlier checkpoints.
 ///
-/// One look into the index tells where the newest row of a key lies, however many checkpoints that is ago.
+/// A single index lookup finds the latest row for a key, whichever layer contains it.
 pub(super) struct Rows {
     index: Vec<HashTable<Place>>,
-    /// What was written since the last checkpoint began.
+    /// Rows written since the last checkpoint began.
     new: Layer,
-    /// What each checkpoint before took, the oldest first. Rows that were written over since lie there still.
+    /// One frozen layer for each earlier checkpoint, oldest first. The layers still contain rows that were later
+    /// overwritten.
     taken: VecDeque<Arc<Layer>>,
-    /// The number of the oldest of all; the others follow.
+    /// Sequence number of the oldest layer. Later layers are numbered consecutively.
     oldest: u32,
 }
 
-/// Where the newest row of a key lies, unless that layer is gone.
+/// Location of the latest row for a key. The location is stale if its layer has been evicted.
 struct Place {
     hash: u64,
     layer: u32,
-    /// Its place in that. A layer never comes near so many: memory has no room for them.
+    /// Position within the layer. A layer with `u32::MAX` rows would not fit in memory.
     at: u32,
 }
 
@@ -43,7 +44,8 @@ impl Default for Rows {
 }
 
 impl Rows {
-    /// What was written under a key, if that lies here; none: it was removed.
+    /// Returns the latest write to a key, or `None` if it is not in memory. `Some(None)` means that the row was
+    /// deleted.
     pub(super) fn get(&self, whole: &HashedKey) -> Option<Option<&Hashed>> {
         let Rows { new, taken, oldest, .. } = self;
         let is_it = |place: &Place| place.is_of(whole, new, taken, *oldest);
@@ -51,8 +53,8 @@ impl Rows {
         Some(layer(new, taken, place.layer.wrapping_sub(*oldest))?.row(place.at))
     }
 
-    /// Sets the row of a key, or that it has none, and gives the hash of what was there before: `below` looks for it where
-    /// nothing lies here. If that fails, nothing is set.
+    /// Sets or deletes the row for a key, and returns the hash of the previous row. If the key is not in memory, calls
+    /// `below` to get that hash. If `below` fails, nothing is changed.
     pub(super) fn replace<E>(
         &mut self,
         whole: &HashedKey,
@@ -87,19 +89,20 @@ impl Rows {
         Ok(before)
     }
 
-    /// What was written since the last checkpoint began.
+    /// Returns the rows written since the last checkpoint began.
     pub(super) fn new_ones(&self) -> &Layer {
         &self.new
     }
 
-    /// Takes that for a checkpoint; what is written from now on gathers in `next`.
+    /// Freezes the dirty layer for a checkpoint and returns it. Later writes go to `next`.
     pub(super) fn take(&mut self, next: Layer) -> Arc<Layer> {
         let taken = Arc::new(std::mem::replace(&mut self.new, next));
         self.taken.push_back(taken.clone());
         taken
     }
 
-    /// Lets go of the oldest checkpoints' rows until the rest has at most so many bytes.
+    /// Evicts the oldest frozen layers until the remaining ones use at most `bytes_max` bytes. Returns the evicted
+    /// layers.
     pub(super) fn shrink(&mut self, bytes_max: usize) -> Vec<Arc<Layer>> {
         let mut bytes: usize = self.taken.iter().map(|layer| layer.bytes()).sum();
         let mut gone = Vec::new();
@@ -121,7 +124,7 @@ impl Place {
     }
 }
 
-/// The layer that so many are older than; none where it is gone.
+/// Returns the layer at position `at`, counted from the oldest, or `None` if it has been evicted.
 fn layer<'a>(new: &'a Layer, taken: &'a VecDeque<Arc<Layer>>, at: u32) -> Option<&'a Layer> {
     match at as usize {
         at if at == taken.len() => Some(new),
@@ -129,20 +132,20 @@ fn layer<'a>(new: &'a Layer, taken: &'a VecDeque<Arc<Layer>>, at: u32) -> Option
     }
 }
 
-/// Makes room for one more. Places in layers that are gone are forgotten only here, many at once.
+/// Reserves capacity for one more index entry. Entries for evicted layers are removed only by this function, in bulk.
 fn make_room(index: &mut HashTable<Place>, is_live: impl Fn(&Place) -> bool) {
     if index.len() < index.capacity() {
         return;
     }
     index.retain(|place| is_live(place));
-    // Were there hardly any, the next ones would soon have to be looked for again.
+    // If few entries were removed, grow the table so that the next cleanup is not needed again soon.
     if index.len() > index.capacity() / 2 {
         index.reserve(index.len() + 1, |place| place.hash);
     }
 }
 
 fn shard_of(hash: u64) -> usize {
-    // Neither the lowest bits nor the top seven, which the tables themselves go by.
+    // Avoid the lowest bits and the top seven bits, which the hash tables use internally.
     (hash >> 40) as usize % SHARDS
 }
 

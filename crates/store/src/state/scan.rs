@@ -1,4 +1,5 @@
-//! A scan: the layers above the backend merged with its rows, round what is known to hold none.
+//! Range scans. A scan merges the in-memory layers with the backend's rows, and skips gaps (key ranges that are known
+//! to be empty).
 
 use std::cmp::Ordering;
 
@@ -10,10 +11,10 @@ use super::layer::{Item, Ordered, Range};
 use super::{Backend, Error};
 use crate::limits::{STATE_GAP_ROWS_MIN, STATE_SCAN_NOTED_ROWS};
 
-/// Where rows of one table are looked for, and in which direction.
+/// The data sources, table and direction of a scan.
 pub(super) struct Scan<'a> {
     pub backend: &'a dyn Backend,
-    /// The upper one first. What earlier checkpoints wrote lies in the backend.
+    /// The in-memory layers, newest first. Rows of earlier checkpoints are in the backend.
     pub layers: &'a [Option<Ordered<'a>>; 2],
     pub gaps: &'a Mutex<Gaps>,
     pub table: TableId,
@@ -21,7 +22,7 @@ pub(super) struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// Visits the rows in `range` until `visit` gives false.
+    /// Visits the rows in `range` until `visit` returns false.
     pub(super) fn run(&self, mut range: KeyRange, visit: &mut dyn FnMut(&[u8], &Row) -> bool) -> Result<(), Error> {
         let mut walk = Walk {
             scan: self,
@@ -58,7 +59,8 @@ impl Scan<'_> {
         let mut overlay = Overlay::new(self.layers, self.table, start, end, self.reverse);
         let mut pass = |removed: u64, item: Option<(&[u8], &Row)>| {
             walk.removed_below = removed;
-            // First what lies above and comes before; then this row, unless what lies above speaks of it.
+            // First visit the overlay rows that precede this key. Then visit this row, unless the overlay replaces or
+            // deletes it.
             if !overlay.pass_before(item.map(|(key, _)| key), walk) {
                 return false;
             }
@@ -74,25 +76,25 @@ impl Scan<'_> {
     }
 }
 
-/// One way through the rows of a scan, from one gap to the next.
+/// State of a scan as it moves from one gap to the next.
 struct Walk<'a, 'v> {
     scan: &'a Scan<'a>,
     visit: &'v mut dyn FnMut(&[u8], &Row) -> bool,
-    /// What lies behind the last row, up to the next gap.
+    /// The key range from the last visited row to the next gap.
     rest: KeyRange,
-    /// Whether a gap lies right before `rest`, and right behind it.
+    /// Whether a gap directly precedes `rest`, and whether a gap directly follows it.
     beside_gap: bool,
     to_gap: bool,
     rows: usize,
-    /// Removed rows that were passed since the last row: in the layers, and in the backend, about.
+    /// Tombstones skipped since the last row: the count in the layers, and an estimate for the backend.
     removed: u64,
     removed_below: u64,
-    /// Whether the visitor has.
+    /// Whether the visitor has stopped the scan.
     has_enough: bool,
 }
 
 impl Walk<'_, '_> {
-    /// Passes a row, or where one was removed; false when the visitor has enough.
+    /// Visits a row, or counts a tombstone. Returns false if the visitor stops the scan.
     fn pass(&mut self, key: &[u8], row: Option<&Row>) -> bool {
         let Some(row) = row else {
             self.removed += 1;
@@ -107,8 +109,8 @@ impl Walk<'_, '_> {
         !self.has_enough
     }
 
-    /// Notes that there is nothing between the last row and `until`, or the end, if so many removed rows were passed, or if
-    /// a gap grows by it.
+    /// Records the range from the last row to `until` (or to the end) as a gap, if it contains enough tombstones or
+    /// extends an existing gap.
     fn note(&mut self, until: Option<&[u8]>) {
         let removed = std::mem::take(&mut self.removed) + self.removed_below;
         let grows = std::mem::take(&mut self.beside_gap) || (until.is_none() && self.to_gap);
@@ -124,16 +126,16 @@ impl Walk<'_, '_> {
     }
 }
 
-/// The layers above the backend, merged, in the direction of a scan.
+/// A merged iterator over the in-memory layers, in scan order.
 struct Overlay<'a> {
     ranges: [Option<Range<'a>>; 2],
-    /// The next item of each.
+    /// The next item of each range.
     heads: [Option<Item<'a>>; 2],
     reverse: bool,
 }
 
 impl<'a> Overlay<'a> {
-    /// `layers`: the upper one first.
+    /// Creates an overlay from `layers`, which are ordered newest first.
     fn new(
         layers: &'a [Option<Ordered<'a>>; 2],
         table: TableId,
@@ -160,7 +162,7 @@ impl<'a> Overlay<'a> {
         if self.reverse { other.cmp(one) } else { one.cmp(other) }
     }
 
-    /// The next item, the upper layer's where both have one.
+    /// Returns the next item. If both layers contain the key, the newer layer wins.
     fn next(&mut self) -> Option<Item<'a>> {
         let order = match self.heads {
             [Some((upper, _)), Some((lower, _))] => self.compare(upper, lower),
@@ -189,7 +191,8 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    /// Passes what comes before `key`, or all that is left; false when the walk ends there.
+    /// Visits the items before `key`, or all remaining items if `key` is `None`. Returns false if the visitor stops the
+    /// scan.
     fn pass_before(&mut self, key: Option<&[u8]>, walk: &mut Walk<'_, '_>) -> bool {
         while let Some(head) = self.peek() {
             if key.is_some_and(|key| self.compare(head, key) != Ordering::Less) {
@@ -204,7 +207,8 @@ impl<'a> Overlay<'a> {
         true
     }
 
-    /// What stands above the backend's row under `key`, which is the next or none of ours.
+    /// Consumes and returns the overlay's entry for `key`, if there is one. All earlier keys must already have been
+    /// consumed.
     fn take(&mut self, key: &[u8]) -> Option<Option<&'a Row>> {
         if self.peek()? != key {
             return None;

@@ -1,4 +1,4 @@
-//! The state's promises, on both backends.
+//! Tests of the state store, with both backends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -45,7 +45,7 @@ fn rows_of(backend: &dyn Backend, table: u32, start: &str, end: Option<&str>, re
     rows
 }
 
-/// What every backend does.
+/// Checks the behavior that every backend must have.
 fn conforms(backend: &dyn Backend) {
     assert_eq!(backend.get(TableId(1), b"a").unwrap(), None);
     assert_eq!(rows_of(backend, 1, "", None, false), []);
@@ -111,7 +111,7 @@ fn conforms(backend: &dyn Backend) {
     backend.write(vec![]).unwrap();
 }
 
-/// A view shows what was there when it was taken, whatever is written later.
+/// Checks that a view is not affected by later writes.
 fn views_conform(backend: &dyn Backend) {
     let batch = |document: &'static str| vec![(TableId(7), key("k"), Some(row(1, document)))];
     backend.write(batch("before")).unwrap();
@@ -190,7 +190,7 @@ fn a_large_row_that_has_changed_on_disk_is_damage_and_never_given() {
     assert_eq!(damaged, 1);
 }
 
-/// What an older binary made, which kept every row beside its key, is read and written as it is.
+/// Older binaries stored every row inline with its key. Such a store is read and written without conversion.
 #[test]
 fn a_store_from_before_large_rows_lay_apart_goes_on() {
     let directory = tempfile::tempdir().unwrap();
@@ -223,7 +223,7 @@ fn a_store_from_before_large_rows_lay_apart_goes_on() {
     assert!(files_of(directory.path(), "blobs").is_empty());
 }
 
-/// Changes one bit in the middle.
+/// Flips one bit in the middle of the file.
 fn flip(file: &Path) {
     let mut bytes = std::fs::read(file).unwrap();
     let middle = bytes.len() / 2;
@@ -231,7 +231,7 @@ fn flip(file: &Path) {
     std::fs::write(file, bytes).unwrap();
 }
 
-/// Files in directories of that name, however deep, that are not empty.
+/// Returns the non-empty files in directories named `kind`, at any depth.
 fn files_of(directory: &Path, kind: &str) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).unwrap() {
@@ -314,7 +314,7 @@ fn a_row_without_a_shape_is_damage() {
     assert!(matches!(scanned, Err(Error::Damaged { .. })));
 }
 
-/// The journal's bytes are cut at many places: the backend then shows all of a batch or none of it.
+/// Truncates the journal at many positions. The backend must contain either the whole batch or none of it.
 #[test]
 fn a_batch_is_there_as_a_whole_or_not_at_all_after_a_crash() {
     let directory = tempfile::tempdir().unwrap();
@@ -347,7 +347,8 @@ fn a_batch_is_there_as_a_whole_or_not_at_all_after_a_crash() {
     assert_eq!(shapes, BTreeSet::from([1, 2]));
 }
 
-/// More than goes through the journal: rows of 1 KiB, which lie apart, and of 100 bytes.
+/// Returns a batch that is large enough to bypass the journal. It has rows of 1 KiB, which go to blob files, and rows
+/// of 100 bytes.
 fn large_batch(round: u16) -> Vec<Write> {
     let rows = (0..12_000_u64).map(|nth| {
         let bytes = if nth % 3 == 0 { 100 } else { 1024 };
@@ -369,7 +370,7 @@ fn a_batch_that_makes_files_of_its_own_is_there_as_a_whole_or_not_at_all_after_a
     let before = copy_of(&original, &directory.path().join("before"));
     backend.write(large_batch(2)).unwrap();
     let after = copy_of(&original, &directory.path().join("after"));
-    // All of it is written but for the one file that names the others, as at a crash just before the end.
+    // Simulate a crash just before the end: everything is written except the file that lists the other files.
     let between = copy_of(&original, &directory.path().join("between"));
     let named = |copy: &Path| copy.join("keyspaces/1/current");
     assert_ne!(
@@ -402,7 +403,7 @@ fn batches_with_and_without_files_of_their_own_lie_over_one_another_in_their_ord
         many.iter_mut()
             .step_by(5 + usize::from(round))
             .for_each(|(_, _, row)| *row = None);
-        // One that is not in order goes through the journal, however large.
+        // An unsorted batch goes through the journal, regardless of its size.
         let mut shuffled = large_batch(10 + round);
         shuffled.swap(0, 9);
         for batch in [many, few.collect(), shuffled] {
@@ -476,7 +477,7 @@ fn a_checkpoint_holds_exactly_the_rows_as_of_the_freeze() {
     drop(state.finish(written));
     assert_eq!(state.get(TableId(1), b"a").unwrap(), Some(row(1, "after")));
     assert_eq!(state.get(TableId(1), b"b").unwrap(), None);
-    // A crash now: opened anew, the state is as of the freeze.
+    // Simulate a crash. The reopened state has the rows as of the freeze.
     let again = self::state(&backend);
     assert_eq!(again.get(TableId(1), b"b").unwrap(), Some(row(1, "before")));
     drop(state.freeze().unwrap().write().unwrap());
@@ -486,7 +487,7 @@ fn a_checkpoint_holds_exactly_the_rows_as_of_the_freeze() {
     );
 }
 
-/// Counts reads, and fails when told to.
+/// A backend that counts reads and can be made to fail.
 #[derive(Default)]
 struct Watched {
     inner: MemoryBackend,
@@ -555,7 +556,7 @@ fn rows_and_their_absence_are_cached() {
     assert_eq!(state.cache_hits_and_misses(), (4, 2));
     assert_eq!(state.rows_about(), 1);
     assert_eq!(*watched.reads.lock(), 2);
-    // What a checkpoint wrote needs no read either.
+    // Rows that a checkpoint wrote are also served without a backend read.
     state.put(TableId(1), b"b", row(1, "y"));
     let written = state.freeze().unwrap().write().unwrap();
     drop(state.finish(written));

@@ -1,64 +1,68 @@
-//! Kafka's record batch, format v2, as Seachange writes it: uncompressed, no producer, no transaction, the time of creation.
-//! A record has a header only where its value has another version than the first: `version`, in decimal. The encoder is
-//! pinned: the same events give the same bytes in every release.
-//! A partition of a plain topic holds batches as their producers have packed them; only their headers are read here.
+//! Encoding and decoding of Kafka record batches (format v2).
 //!
-//! Layout (big-endian): <https://kafka.apache.org/documentation/#recordbatch>. The integers within records are
-//! varints in zigzag form.
+//! Seachange writes batches uncompressed, with creation timestamps, and without a producer id or transaction. A record
+//! has a header only if its value's version is not the first: the header is `version`, in decimal. The encoding is
+//! stable, so the same events produce the same bytes in every release. Partitions of plain topics store batches as
+//! their producers encoded them, and this module reads only the headers of those batches.
+//!
+//! The layout is big-endian: <https://kafka.apache.org/documentation/#recordbatch>. Integers within records are zigzag
+//! varints.
 
 use bytes::Bytes;
 use machine::{EVENT_VERSION_FIRST, Event, EventView, Offset, TimeMs};
 
-/// Bytes before the first record.
+/// Size of the batch header, which precedes the first record.
 pub const HEADER_BYTES: usize = 61;
-/// Bytes before those that the batch's length counts.
+/// Number of leading bytes that the batch's length field does not count.
 const UNCOUNTED_BYTES: usize = 12;
-/// Where the checksum stands; it covers everything behind it.
+/// Byte position of the checksum, which covers everything after it.
 const CHECKSUM_AT: usize = 17;
-/// Where the last event's place, the largest time and the count stand, which are known once all records are written.
+/// Byte positions of the last offset delta, the maximum timestamp and the record count. These fields are filled in
+/// after the records are written.
 const LAST_DELTA_AT: usize = 23;
 const TIME_MAX_AT: usize = 35;
 const COUNT_AT: usize = 57;
 const MAGIC: i8 = 2;
-/// Key of the header that says the version of a record's value.
+/// Key of the record header that contains the version of the record's value.
 const VERSION_HEADER: &[u8] = b"version";
 
-/// A batch without its records.
+/// A decoded batch header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     /// Offset of the first event.
     pub base: Offset,
     /// Offset after the last event.
     pub next: Offset,
-    /// Time that the events' times are relative to.
+    /// Base timestamp, to which the event timestamps are relative.
     pub time: TimeMs,
-    /// No event is later.
+    /// Maximum timestamp of the events.
     pub time_max: TimeMs,
-    /// How many events.
+    /// Number of events.
     pub count: u32,
-    /// Bytes of the whole batch.
+    /// Size of the whole batch, in bytes.
     pub bytes: usize,
 }
 
-/// Appends one batch, and gives how many events it has. They follow one another from the first one's offset on.
+/// Appends one batch to `out` and returns the number of events. The events get consecutive offsets, starting at the
+/// first event's offset.
 pub fn encode<'e>(time: TimeMs, mut events: impl Iterator<Item = EventView<'e>>, out: &mut Vec<u8>) -> u32 {
     let Some(first) = events.next() else {
         return 0;
     };
     let start = out.len();
     out.extend_from_slice(&(first.offset.0 as i64).to_be_bytes());
-    out.extend_from_slice(&0_i32.to_be_bytes()); // length, below
+    out.extend_from_slice(&0_i32.to_be_bytes()); // length, set below
     out.extend_from_slice(&0_i32.to_be_bytes()); // partition leader epoch
     out.extend_from_slice(&MAGIC.to_be_bytes());
-    out.extend_from_slice(&0_u32.to_be_bytes()); // checksum, below
+    out.extend_from_slice(&0_u32.to_be_bytes()); // checksum, set below
     out.extend_from_slice(&0_i16.to_be_bytes()); // attributes
-    out.extend_from_slice(&0_i32.to_be_bytes()); // last offset delta, below
+    out.extend_from_slice(&0_i32.to_be_bytes()); // last offset delta, set below
     out.extend_from_slice(&(time.0 as i64).to_be_bytes());
-    out.extend_from_slice(&0_i64.to_be_bytes()); // largest time, below
+    out.extend_from_slice(&0_i64.to_be_bytes()); // maximum timestamp, set below
     out.extend_from_slice(&(-1_i64).to_be_bytes()); // producer id
     out.extend_from_slice(&(-1_i16).to_be_bytes()); // producer epoch
     out.extend_from_slice(&(-1_i32).to_be_bytes()); // base sequence
-    out.extend_from_slice(&0_i32.to_be_bytes()); // count, below
+    out.extend_from_slice(&0_i32.to_be_bytes()); // count, set below
     let (mut count, mut time_max) = (0_u32, first.time);
     for event in std::iter::once(first).chain(events) {
         encode_record(&event, time, i64::from(count), out);
@@ -100,12 +104,12 @@ fn encode_record(event: &EventView<'_>, time: TimeMs, offset_delta: i64, out: &m
     put_headers(event.version, out);
 }
 
-/// Bytes of a record's headers, their count among them.
+/// Returns the encoded size of a record's headers, including the header count.
 #[inline]
 fn headers_bytes(version: u16) -> usize {
     match version {
         EVENT_VERSION_FIRST => 1,
-        // Both lengths take one byte.
+        // Each of the two lengths is encoded in one byte.
         version => 1 + 1 + VERSION_HEADER.len() + 1 + version.to_string().len(),
     }
 }
@@ -142,7 +146,8 @@ fn put_varint(value: i64, out: &mut Vec<u8>) {
     out.push(rest as u8);
 }
 
-/// Bytes of the whole batch that begins `bytes`, as it says itself; none when there are too few to tell.
+/// Returns the total size of the batch at the start of `bytes`, according to its length field. Returns `None` if
+/// `bytes` is too short to contain that field.
 #[must_use]
 pub fn whole_bytes(bytes: &[u8]) -> Option<Result<usize, &'static str>> {
     let length = i32::from_be_bytes(*bytes.get(8..)?.first_chunk()?);
@@ -153,10 +158,10 @@ pub fn whole_bytes(bytes: &[u8]) -> Option<Result<usize, &'static str>> {
     })
 }
 
-/// Reads the header of a whole batch.
+/// Parses a batch header, without verifying the checksum.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the problem if the header is invalid.
 pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
     let mut reader = Reader { bytes };
     let base = u64::try_from(reader.i64()?).map_err(|_| "a batch's offset is negative")?;
@@ -194,10 +199,10 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
     })
 }
 
-/// Reads the header of a whole batch whose checksum is right.
+/// Verifies the checksum of a complete batch and returns its header.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the problem if the batch is invalid.
 pub fn check(bytes: &[u8]) -> Result<Header, &'static str> {
     let header = header(bytes)?;
     let Some(whole) = bytes.get(..header.bytes) else {
@@ -212,10 +217,10 @@ pub fn check(bytes: &[u8]) -> Result<Header, &'static str> {
     Ok(header)
 }
 
-/// The events of a whole batch that passed [`check`], without copying their bytes.
+/// Decodes the events of a batch that passed [`check`], without copying their bytes.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the problem if the batch is invalid.
 pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
     let header = header(batch)?;
     if batch[CHECKSUM_AT + 5] != 0 {
@@ -240,7 +245,7 @@ pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
         };
         let value = batch.slice_ref(record.counted()?);
         let version = match record.bytes {
-            // Nearly all.
+            // Fast path: almost all records have no headers.
             [0] => EVENT_VERSION_FIRST,
             [..] => record.version()?,
         };
@@ -296,7 +301,7 @@ impl<'a> Reader<'a> {
         Err("an integer in a record is longer than 64 bits")
     }
 
-    /// The version that a record's headers say.
+    /// Reads a record's headers and returns the version that they specify.
     fn version(&mut self) -> Result<u16, &'static str> {
         match self.varint()? {
             0 => return Ok(EVENT_VERSION_FIRST),
@@ -348,7 +353,7 @@ mod tests {
     fn the_bytes_are_pinned() {
         let (_, bytes) = sample();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        // Made by an independent program from the protocol's page.
+        // An independent program generated these bytes from the Kafka protocol documentation.
         let expected = "00000000000000050000004e00000000026636b4fe0000000000020000018bcfe568000000018bcfe56800\
                         ffffffffffffffffffffffffffff000000031a000000046b310a68656c6c6f000c0000020100000e0000040002ff00";
         assert_eq!(hex, expected);
@@ -379,7 +384,7 @@ mod tests {
         }
     }
 
-    /// Found by `hostile::batches_are_read`: it was a panic.
+    /// Regression test for a panic that fuzzing found.
     #[test]
     fn a_length_less_than_the_header_is_an_error() {
         let (_, mut bytes) = sample();

@@ -5,76 +5,69 @@ use machine::Offset;
 
 use crate::format;
 
-/// Why a stream cannot be read or written.
+/// An error from reading or writing a stream.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A segment is newer than this binary, or no segment.
+    /// The file is not a segment, or its format is newer than this binary supports.
     #[error(transparent)]
     Format(#[from] format::Error),
-    /// A segment is damaged.
+    /// A segment is corrupt.
     #[error(
         "{} is damaged at byte {offset}: {detail}",
         file.display()
     )]
     Damaged {
-        /// The segment.
+        /// Path of the segment.
         file: PathBuf,
-        /// Where in it, bytes.
+        /// Byte position of the corruption.
         offset: u64,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
-    /// The files hold less than the state says they do.
+    /// The stream's files end before the offset that the state records.
     #[error(
         "{} ends before event {holds} at byte {offset}, and the state speaks of events up to {wanted}: files of the stream were lost",
         file.display()
     )]
     Short {
-        /// The last segment, or the stream's directory when it has none.
+        /// Path of the last segment, or of the stream's directory if there are no segments.
         file: PathBuf,
-        /// Its length in bytes.
+        /// Length of the file, in bytes.
         offset: u64,
-        /// The end of what it holds.
+        /// End offset of the events on disk.
         holds: Offset,
-        /// The end that it should hold.
+        /// End offset that the state records.
         wanted: Offset,
     },
-    /// Events before the stream's start were asked for.
+    /// The requested events precede the stream's start offset.
     #[error("stream {stream} begins with event {start}: those before are removed")]
     Trimmed {
-        /// The stream.
         stream: String,
-        /// The first event that is there, or will be.
+        /// Start offset of the stream. The event at this offset may not exist yet.
         start: Offset,
     },
-    /// Not a stream's name.
+    /// The stream name is invalid.
     #[error("{0:?} cannot name a stream: use a-z 0-9 - _ and dots, a letter first")]
     Name(String),
-    /// Events out of order.
+    /// An event was appended out of order.
     #[error("the next event of stream {stream} is {expected}, and {found} was appended")]
     Order {
-        /// The stream.
         stream: String,
-        /// The offset that comes next.
+        /// The stream's next offset.
         expected: Offset,
-        /// The offset that came.
+        /// Offset of the appended event.
         found: Offset,
     },
-    /// The disk failed.
+    /// An I/O operation failed.
     #[error("{}: {source}", path.display())]
-    Disk {
-        /// The file or directory.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    Disk { path: PathBuf, source: io::Error },
 }
 
 impl Error {
     pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();
         move |source| match source.kind() {
-            // Something else lies in its place.
+            // A directory in place of a file, or the reverse, counts as corruption.
             io::ErrorKind::IsADirectory | io::ErrorKind::NotADirectory => Error::damaged(&path, 0, source.to_string()),
             _ => Error::Disk { path, source },
         }

@@ -1,4 +1,4 @@
-//! The segments of streams as a snapshot names them, and how they are put in place where one is installed.
+//! Lists stream segments for a snapshot, and moves segments into place when a snapshot is installed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ use crate::durable;
 use crate::limits::STREAM_READ_BYTES;
 use crate::snapshot::{SegmentExtent, StreamExtent};
 
-/// Digests of segments that will not change any more, so that each is read only once for all snapshots.
+/// A cache of digests of unchanged segments, so that each segment is read only once across snapshots.
 #[derive(Debug, Default)]
 pub struct KnownDigests(BTreeMap<PathBuf, (u64, u128)>);
 
-/// Every segment of every stream that is needed, as far as it went at one moment. As long as it lives, no segment is
-/// removed ([`Streams::remove_trimmed`]).
+/// A point-in-time list of the live segments of all streams, with their lengths. No segment is deleted while a listing
+/// exists ([`Streams::remove_trimmed`]).
 #[derive(Debug, Clone, Default)]
 pub struct Listing {
     streams: BTreeMap<String, Listed>,
@@ -29,13 +29,13 @@ pub struct Listing {
 #[derive(Debug, Clone, Default)]
 struct Listed {
     end: Offset,
-    /// Base, file, bytes that count.
+    /// Base offset, path and valid length in bytes of each segment.
     segments: Vec<(Offset, PathBuf, u64)>,
 }
 
 impl Streams {
-    /// The segments as they are now, without those that trimming is about to remove. Flush first: what is in the buffers
-    /// is not in them.
+    /// Lists the current segments, except those that trimming is about to delete. Buffered data is not included, so
+    /// flush first.
     #[must_use]
     pub fn listing(&self) -> Listing {
         let streams = self.shared.streams.read();
@@ -58,11 +58,11 @@ impl Streams {
 }
 
 impl Listing {
-    /// With the digest of each segment. Blocks while it reads and checks those that are not known yet: whoever holds those
-    /// bytes takes them for sound.
+    /// Returns the listed segments with their digests. Blocks while it reads and verifies the segments that are not in
+    /// `known`. Verification is necessary because a node treats any segment with a matching digest as valid.
     ///
     /// # Errors
-    /// As [`Listing::check`].
+    /// See [`Listing::check`].
     pub fn extents(&self, disk: &dyn Disk, known: &mut KnownDigests) -> Result<BTreeMap<String, StreamExtent>, Error> {
         let mut streams = BTreeMap::new();
         for (name, listed) in &self.streams {
@@ -93,7 +93,7 @@ impl Listing {
         Ok(streams)
     }
 
-    /// Reads everything again and checks each batch. Blocks.
+    /// Rereads all segments and verifies every batch. This call blocks.
     ///
     /// # Errors
     /// See [`Error`].
@@ -108,7 +108,7 @@ impl Listing {
 }
 
 impl Listed {
-    /// Base, the event behind the last, file, bytes that count.
+    /// Returns the base offset, exclusive end offset, path and valid length of each segment.
     fn segments(&self) -> impl Iterator<Item = (Offset, Offset, &Path, u64)> {
         let ends = self.segments.iter().skip(1).map(|(base, _, _)| *base).chain([self.end]);
         let segments = self.segments.iter().zip(ends);
@@ -116,7 +116,7 @@ impl Listed {
     }
 }
 
-/// Reads a segment again and checks each batch.
+/// Rereads a segment and verifies every batch.
 fn check_segment(disk: &dyn Disk, base: Offset, end: Offset, path: &Path, bytes: u64) -> Result<(), Error> {
     let (found, reached) = segment::scan(disk, path, base, end)?;
     if reached != end || found.bytes != bytes {
@@ -126,13 +126,13 @@ fn check_segment(disk: &dyn Disk, base: Offset, end: Offset, path: &Path, bytes:
     Ok(())
 }
 
-/// Where a segment lies under a directory of streams.
+/// Returns the path of a segment under the streams directory.
 #[must_use]
 pub fn segment_path(directory: &Path, stream: &str, base: Offset) -> PathBuf {
     path(&directory.join(stream), base)
 }
 
-/// The segments that `wanted` names and that do not lie in `directory` with those very bytes. Blocks.
+/// Returns the segments in `wanted` that are absent from `directory` or have different contents. This call blocks.
 ///
 /// # Errors
 /// [`Error::Disk`], [`Error::Name`].
@@ -153,14 +153,14 @@ pub fn missing(
     Ok(missing)
 }
 
-/// Makes `directory` hold the segments that `wanted` names and no other: those that are missing come from `from`, where
-/// they lie in the same way, and are moved. May be done again after a crash. Blocks.
+/// Makes `directory` contain exactly the segments in `wanted`. Missing segments are moved from the directory `from`,
+/// which has the same layout. The call blocks, and is safe to repeat after a crash.
 ///
-/// `synced` lists what is known to be durable in `directory`. Any other bytes that are kept there are rewritten, because a
-/// failed fsync may have left them in the page cache only. Segments in `from` must be durable.
+/// `synced` lists the data that is known to be durable in `directory`. Any other retained bytes are rewritten, because
+/// a failed fsync may have left them in the page cache only. Segments in `from` must be durable.
 ///
 /// # Errors
-/// [`Error::Disk`], [`Error::Name`]; [`Error::Damaged`] when a segment is in neither place.
+/// [`Error::Disk`], [`Error::Name`], or [`Error::Damaged`] if a segment is in neither directory.
 pub fn place(
     disk: &dyn Disk,
     directory: &Path,
@@ -224,7 +224,7 @@ fn place_one(disk: &dyn Disk, home: &Path, segment: &SegmentExtent, from: &Path)
         }
         disk.rename(from, &to).map_err(Error::disk(&to))?;
     }
-    // Longer than wanted: what follows is of a time after the snapshot.
+    // Any extra bytes were written after the snapshot, so truncate them.
     let file = disk.open(&to).map_err(Error::disk(&to))?;
     if file.len().map_err(Error::disk(&to))? != segment.bytes {
         file.set_len(segment.bytes).map_err(Error::disk(&to))?;
@@ -232,7 +232,7 @@ fn place_one(disk: &dyn Disk, home: &Path, segment: &SegmentExtent, from: &Path)
     file.sync_data().map_err(Error::disk(&to))
 }
 
-/// Whether the file begins with the segment's bytes.
+/// Returns whether the file starts with the contents of `segment`, by comparing digests.
 pub fn holds(disk: &dyn Disk, path: &Path, segment: &SegmentExtent) -> Result<bool, Error> {
     let found = match disk.exists(path).map_err(Error::disk(path)) {
         Ok(true) => digest_of(disk, path, segment.bytes),
@@ -240,13 +240,13 @@ pub fn holds(disk: &dyn Disk, path: &Path, segment: &SegmentExtent) -> Result<bo
         Err(error) => Err(error),
     };
     match found {
-        // Something else lies in its place.
+        // The path is not a regular file.
         Err(Error::Damaged { .. }) => Ok(false),
         found => Ok(found? == Some(segment.digest)),
     }
 }
 
-/// XXH3 of the first `bytes` of a file; none when it has fewer.
+/// Returns the XXH3 hash of the first `bytes` bytes of a file, or `None` if the file is shorter.
 fn digest_of(disk: &dyn Disk, path: &Path, bytes: u64) -> Result<Option<u128>, Error> {
     let file = disk.open(path).map_err(Error::disk(path))?;
     let mut hasher = Xxh3Default::new();

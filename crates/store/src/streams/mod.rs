@@ -1,10 +1,12 @@
-//! Streams: events in order, in append-only segments of Kafka record batches. No batch has events of two entries.
+//! Event streams, stored as append-only segments of Kafka record batches. A batch never contains events from two log
+//! entries.
 //!
-//! Nothing is synced until a checkpoint of the state asks for it: the state holds each stream's end, and what lies
-//! beyond is cut when the streams are opened and made again by replay, byte for byte the same. The state also says where
-//! a stream begins: whole segments before that are removed ([`Streams::remove_trimmed`]).
+//! Streams are synced only when the state is checkpointed. The state records the end offset of each stream. Opening the
+//! streams truncates any later data, and log replay then recreates it byte for byte. The state also records each
+//! stream's start offset, and whole segments before that offset are deleted ([`Streams::remove_trimmed`]).
 //!
-//! A stream is a directory of its name; a segment is a file named after its first offset with 20 digits.
+//! Each stream has a directory with the stream's name. Each segment is a file named after its first offset, padded to
+//! 20 digits.
 
 pub mod batch;
 mod error;
@@ -37,10 +39,10 @@ use crate::limits::{STREAM_SEGMENT_BYTES, STREAMS_OPEN_MAX};
 use reader::{Extent, Published, Shared};
 use segment::{HEADER_BYTES, Index, Segment};
 
-/// How streams are kept. All replicas of a cluster must use the same.
+/// Storage options for streams. All replicas in a cluster must use the same options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// Bytes after which a stream goes on in its next segment. A batch that is larger gets a segment of its own.
+    /// Segment size in bytes at which a stream rolls over to a new segment. A larger batch gets its own segment.
     pub segment_bytes: u64,
 }
 
@@ -52,68 +54,70 @@ impl Default for StreamOptions {
     }
 }
 
-/// All streams of a node, to be written by one owner. Dropping it ends all waits of its readers.
+/// The single writer for all streams of a node. Dropping it wakes all waiting readers.
 pub struct Streams {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     options: StreamOptions,
     shared: Arc<Shared>,
     tails: BTreeMap<String, Tail>,
-    /// Where streams begin that do not begin at 0.
+    /// Start offsets of the streams that do not start at 0.
     starts: Arc<BTreeMap<String, Offset>>,
-    /// They have changed since a checkpoint took them along.
+    /// Whether the start offsets have changed since the last checkpoint captured them.
     trimmed_anew: bool,
-    /// Shared with every listing that somebody still looks at.
+    /// Reference count that is shared with every live [`Listing`].
     listed: Arc<()>,
-    /// What could not be removed because of one.
+    /// Deletions that were postponed because a listing was in use.
     postponed: Trimmed,
-    /// Directories of streams that are no more, until a durable state says so too.
+    /// Directories of deleted streams. They are retained until a checkpoint has made the deletion durable.
     forgotten: BTreeSet<PathBuf>,
-    /// Streams with something in their buffers.
+    /// Streams that have buffered data.
     touched: BTreeSet<String>,
-    /// Written since the last sync.
+    /// Files and directories modified since the last sync.
     unsynced: Unsynced,
 }
 
-/// What a sync has to do.
+/// Files and directories that the next sync must cover.
 #[derive(Default)]
 struct Unsynced {
-    /// None: it was closed, and is opened again for the sync.
+    /// The value is `None` if the file was closed and must be reopened for the sync.
     files: BTreeMap<PathBuf, Option<Arc<dyn File>>>,
     directories: BTreeSet<PathBuf>,
 }
 
-/// Where a stream is written.
+/// Write state of one stream.
 struct Tail {
     published: Arc<Published>,
     directory: PathBuf,
-    /// The offset that the next event will have, what is in the buffers included.
+    /// Offset of the next event, counting buffered events.
     next: Offset,
-    /// The file that is written to, and the position after what the buffers will bring there.
+    /// Byte position in the current segment after the buffered data, or `None` if the stream has no segment.
     position: Option<u64>,
     pieces: Vec<Piece>,
     /// See [`STREAMS_OPEN_MAX`].
     stays_open: bool,
 }
 
-/// Batches for one segment.
+/// Buffered batches for one segment.
 struct Piece {
-    /// Whether the segment begins with them.
+    /// Whether these batches start a new segment.
     fresh: bool,
     base: Offset,
     next: Offset,
     bytes: Vec<u8>,
-    /// First offset, position and latest time of each batch.
+    /// Base offset, byte position and maximum timestamp of each batch.
     batches: Vec<(Offset, u64, TimeMs)>,
 }
 
 impl Streams {
-    /// Opens all streams in `directory`, which is made if need be, and cuts each back to its end in `positions`. One
-    /// that is not named there is removed, and so are segments that lie wholly before a stream's start in `starts` (0
-    /// where it names none). Blocks while it reads and checks everything.
+    /// Opens all streams in `directory`, which is created if necessary, and truncates each stream to its end offset in
+    /// `positions`.
+    ///
+    /// Deletes streams that are not in `positions`, and segments that are entirely before a stream's offset in `starts`
+    /// (0 by default). Blocks while it reads and verifies all segments.
     ///
     /// # Errors
-    /// See [`Error`]: the files hold less than `positions` says, or are damaged before that.
+    /// Returns an [`Error`] if a stream ends, or is corrupt, before its offset in `positions`.
     pub fn open(
         environment: &Environment,
         directory: &Path,
@@ -155,7 +159,7 @@ impl Streams {
         Ok(streams)
     }
 
-    /// A reader of these streams.
+    /// Returns a reader for these streams.
     #[must_use]
     pub fn reader(&self) -> StreamReader {
         StreamReader {
@@ -163,25 +167,25 @@ impl Streams {
         }
     }
 
-    /// The offset that the next event appended to a stream will have; 0 for one that is new.
+    /// Returns the offset of the next event to be appended to `stream`, or 0 for a new stream.
     #[must_use]
     pub fn next(&self, stream: &str) -> Offset {
         self.tails.get(stream).map_or(Offset(0), |tail| tail.next)
     }
 
-    /// Adds one batch to the buffers: the events of one entry, which has that time. They follow one another from
-    /// [`Streams::next`] on.
+    /// Buffers the events of one log entry as a batch. `time` is the entry's timestamp. The event offsets must be
+    /// consecutive, starting at [`Streams::next`].
     ///
     /// # Errors
-    /// [`Error::Name`], [`Error::Order`]: nothing was added.
+    /// Returns [`Error::Name`] or [`Error::Order`], in which case nothing is appended.
     pub fn append(&mut self, stream: &str, time: TimeMs, events: &[Event]) -> Result<(), Error> {
         self.append_views(stream, time, events.iter().map(Event::view))
     }
 
-    /// [`Streams::append`] for events whose bytes lie elsewhere.
+    /// Like [`Streams::append`], but takes borrowed events.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Streams::append`].
     pub fn append_views<'e>(
         &mut self,
         stream: &str,
@@ -207,10 +211,11 @@ impl Streams {
         self.append_batch(stream, expected, bytes)
     }
 
-    /// Adds a whole record batch to the buffers, whose first record gets the offset `base`: no checksum covers that.
+    /// Buffers an encoded record batch and sets its base offset to `base`. The batch's checksum does not cover that
+    /// field.
     ///
     /// # Errors
-    /// As [`Streams::append`]; [`Error::Damaged`] where it is no batch.
+    /// See [`Streams::append`]. Returns [`Error::Damaged`] if `bytes` is not a valid batch.
     pub fn append_batch(&mut self, stream: &str, base: Offset, mut bytes: Vec<u8>) -> Result<(), Error> {
         let expected = self.next(stream);
         if base != expected {
@@ -235,10 +240,10 @@ impl Streams {
         Ok(())
     }
 
-    /// Writes the buffers, without making them durable, and shows what they hold to readers.
+    /// Writes the buffered batches without syncing them, and makes them visible to readers.
     ///
     /// # Errors
-    /// [`Error::Disk`]: the streams must be opened anew.
+    /// After [`Error::Disk`], the streams must be reopened.
     pub fn flush(&mut self) -> Result<(), Error> {
         for stream in std::mem::take(&mut self.touched) {
             if let Some(tail) = self.tails.get_mut(&stream) {
@@ -253,16 +258,16 @@ impl Streams {
         Ok(())
     }
 
-    /// Makes everything flushed so far durable. Blocks.
+    /// Syncs all flushed data, blocking until it is durable.
     ///
     /// # Errors
-    /// [`Error::Disk`]: what is durable is unknown, and the node must stop.
+    /// After [`Error::Disk`], the durability of the data is unknown, and the node must stop.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.begin_sync().run()
     }
 
-    /// The sync of everything flushed so far, to be run on a worker while more is written. What is still in the buffers
-    /// is not part of it: flush first.
+    /// Returns a job that syncs all flushed data. The job can run on a worker thread while writes continue. It does not
+    /// cover buffered data, so flush first.
     pub fn begin_sync(&mut self) -> SyncJob {
         let Unsynced { files, directories } = std::mem::take(&mut self.unsynced);
         SyncJob {
@@ -403,7 +408,7 @@ impl Tail {
     }
 }
 
-/// Names become directories: nothing but what is safe as one.
+/// Validates a stream name, which must be safe to use as a directory name.
 fn check_name(stream: &str) -> Result<(), Error> {
     let safe = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
     let begins = stream

@@ -15,80 +15,80 @@ use super::segment::{HEADER_BYTES, Segment};
 use super::{Error, batch};
 use crate::limits::{STREAM_INDEX_BYTES, STREAM_READ_BYTES};
 
-/// Reads streams while they are written. Clones share it.
+/// A handle for reading streams concurrently with the writer. Clones share the same state.
 #[derive(Clone)]
 pub struct StreamReader {
     pub(super) shared: Arc<Shared>,
 }
 
-/// How far a stream reaches, and in which files.
+/// The offset range and segments of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamSpan {
-    /// The first event that may be read, or will be there.
+    /// The first readable offset. The event at this offset may not exist yet.
     pub start: Offset,
-    /// The offset that the next event will have.
+    /// Offset of the next event to be appended.
     pub end: Offset,
-    /// Its segments, in order.
+    /// The segments, in offset order.
     pub segments: Vec<SegmentSpan>,
 }
 
-/// One file of a stream.
+/// A summary of one segment file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentSpan {
-    /// Offset of its first event.
+    /// Offset of the segment's first event.
     pub base: Offset,
-    /// Bytes of it that hold header and batches.
+    /// Valid length of the file in bytes, including the header.
     pub bytes: u64,
-    /// Time of its last event.
+    /// Timestamp of the segment's latest event.
     pub last: TimeMs,
 }
 
-/// What the writer and all readers see.
+/// State shared by the writer and all readers.
 pub(super) struct Shared {
     pub disk: Arc<dyn Disk>,
     pub streams: RwLock<BTreeMap<String, Arc<Published>>>,
-    /// A stream was made, or the writer has ended.
+    /// Notified when a stream is created or the writer is dropped.
     pub changed: Notify,
     pub closed: AtomicBool,
     /// Bytes of batches written since the streams were opened.
     pub bytes: Counter,
 }
 
-/// One stream.
+/// The state of one stream that is visible to readers.
 pub(super) struct Published {
     pub extent: RwLock<Extent>,
-    /// It has grown, or the writer has ended.
+    /// Notified when the stream grows or the writer is dropped.
     pub changed: Notify,
 }
 
-/// How far a stream may be read.
+/// The readable range and segments of a stream.
 pub(super) struct Extent {
     pub start: Offset,
     pub end: Offset,
     pub segments: Vec<Segment>,
 }
 
-/// What was found of a stream.
+/// The result of looking up an offset in a stream.
 struct Found {
     start: Offset,
     end: Offset,
-    /// None at the end.
+    /// `None` if the offset is at or after the end of the stream.
     place: Option<Place>,
 }
 
-/// Where to read.
+/// The position in a segment at which a read starts.
 struct Place {
     path: PathBuf,
     file: Option<Arc<dyn File>>,
     position: u64,
-    /// The first event there.
+    /// Offset of the first event at `position`.
     base: Offset,
     stop: u64,
 }
 
 impl StreamReader {
-    /// Events from `from` on, of about `bytes_max` in all, and at least one if there is one. None: no such stream.
-    /// Blocks.
+    /// Reads about `bytes_max` bytes of events, starting at `from`. Returns at least one event if any is available, or
+    /// `None` if the stream does not exist. This call blocks.
     ///
     /// # Errors
     /// [`Error::Trimmed`], [`Error::Disk`], [`Error::Damaged`].
@@ -120,9 +120,11 @@ impl StreamReader {
         Ok(Some(EventPage { events, start, end }))
     }
 
-    /// The batches of the events in `range` as they lie, of about `bytes_max` in all, and at least one if there is one.
-    /// A batch that lies across the start or the end of `range` is made anew without the events outside, which may have
-    /// been trimmed. None: no such stream. Blocks.
+    /// Reads about `bytes_max` bytes of encoded batches for the events in `range`. Returns at least one batch if any is
+    /// available, or `None` if the stream does not exist. This call blocks.
+    ///
+    /// A batch that crosses a boundary of `range` is re-encoded without the events outside the range, which may have
+    /// been trimmed.
     ///
     /// # Errors
     /// [`Error::Trimmed`], [`Error::Disk`], [`Error::Damaged`].
@@ -154,17 +156,18 @@ impl StreamReader {
         }))
     }
 
-    /// The offset that the next event will have. None: no such stream.
+    /// Returns the offset of the next event, or `None` if the stream does not exist.
     #[must_use]
     pub fn end(&self, stream: &str) -> Option<Offset> {
         let streams = self.shared.streams.read();
         streams.get(stream).map(|published| published.extent.read().end)
     }
 
-    /// Whole batches from the one that holds `from` on, as [`StreamReader::read_batches`] but uncut. Blocks.
+    /// Like [`StreamReader::read_batches`], but returns unmodified batches, starting with the batch that contains
+    /// `from`. This call blocks.
     ///
     /// # Errors
-    /// As there.
+    /// See [`StreamReader::read_batches`].
     pub fn read_whole(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Bytes, Error> {
         match self.find(stream, from)?.and_then(|found| found.place) {
             Some(place) => Ok(self.fetch(stream, &place, from..Offset(u64::MAX), bytes_max)?.1.batches),
@@ -172,7 +175,7 @@ impl StreamReader {
         }
     }
 
-    /// Where a stream begins and ends. None: no such stream.
+    /// Returns the offset range of a stream, or `None` if the stream does not exist.
     #[must_use]
     pub fn extent(&self, stream: &str) -> Option<Range<Offset>> {
         let streams = self.shared.streams.read();
@@ -180,7 +183,8 @@ impl StreamReader {
         Some(extent.start..extent.end)
     }
 
-    /// An offset shortly before the first event that is not older than `time`; the end, where there is none. None: no such stream.
+    /// Returns an offset at or shortly before the first event whose timestamp is at least `time`. Returns the end
+    /// offset if there is no such event, or `None` if the stream does not exist.
     #[must_use]
     pub fn near(&self, stream: &str, time: TimeMs) -> Option<Offset> {
         let streams = self.shared.streams.read();
@@ -190,7 +194,7 @@ impl StreamReader {
         Some(near.max(extent.start))
     }
 
-    /// All streams, by name.
+    /// Returns the span of every stream, by name.
     #[must_use]
     pub fn spans(&self) -> BTreeMap<String, StreamSpan> {
         let streams = self.shared.streams.read();
@@ -208,7 +212,7 @@ impl StreamReader {
             .collect()
     }
 
-    /// Each stream's end.
+    /// Returns the end offset of every stream.
     #[must_use]
     pub fn ends(&self) -> Vec<(String, Offset)> {
         let streams = self.shared.streams.read();
@@ -218,13 +222,13 @@ impl StreamReader {
         ends.collect()
     }
 
-    /// Bytes written to all streams since they were opened.
+    /// Returns the number of bytes written to all streams since they were opened.
     #[must_use]
     pub fn bytes_written(&self) -> u64 {
         self.shared.bytes.get()
     }
 
-    /// Ends when the stream's end passes `beyond`, or when the streams are closed.
+    /// Waits until the stream's end offset exceeds `beyond`, or the streams are closed.
     pub async fn wait_beyond(&self, stream: &str, beyond: Offset) {
         loop {
             let published = self.shared.streams.read().get(stream).cloned();
@@ -233,7 +237,7 @@ impl StreamReader {
                 None => &self.shared.changed,
             };
             let mut changed = std::pin::pin!(changed.notified());
-            // Enlisted before the look, so that no change between the two is missed.
+            // Register for notification before checking the offset, so that no change is missed.
             changed.as_mut().enable();
             let known = published.is_some();
             let passed = published
@@ -282,7 +286,8 @@ impl StreamReader {
         }))
     }
 
-    /// The batches from the one that holds the start of `range` on, and where in the file they begin.
+    /// Reads batches, starting with the batch that contains the start of `range`. Also returns their byte position in
+    /// the file.
     fn fetch(
         &self,
         stream: &str,
@@ -292,7 +297,7 @@ impl StreamReader {
     ) -> Result<(u64, Fetched), Error> {
         match self.fetch_at(place, &range, bytes_max) {
             Ok(found) => Ok(found),
-            // The segment may have been removed since it was found: then the stream begins later now.
+            // The segment may have been deleted since the lookup. In that case, report that the offset was trimmed.
             Err(error) => self.find(stream, range.start).and(Err(error)),
         }
     }
@@ -303,7 +308,7 @@ impl StreamReader {
             None => Arc::from(self.shared.disk.open(&place.path).map_err(Error::disk(&place.path))?),
         };
         let (mut at, mut base) = (place.position, place.base);
-        // The batch wanted begins within one step of the index, or behind one large batch.
+        // The target batch starts within one index interval, or directly after one large batch.
         let mut wanted = bytes_max.min(STREAM_READ_BYTES) + STREAM_INDEX_BYTES as usize;
         loop {
             let left = usize::try_from(place.stop.saturating_sub(at)).unwrap_or(usize::MAX);
@@ -327,13 +332,13 @@ impl StreamReader {
     }
 }
 
-/// Whole batches, and the offset behind their last event.
+/// Complete batches, and the offset after their last event.
 struct Fetched {
     batches: Bytes,
     next: Offset,
 }
 
-/// What of the batches lies in `range`.
+/// Removes the events outside `range` from the batches.
 fn within(fetched: Fetched, range: &Range<Offset>) -> Result<Fetched, &'static str> {
     let Fetched { mut batches, next } = fetched;
     if batch::header(&batches)?.base >= range.start && next <= range.end {
@@ -357,18 +362,19 @@ fn within(fetched: Fetched, range: &Range<Offset>) -> Result<Fetched, &'static s
     })
 }
 
-/// What of some bytes is wanted.
+/// The part of a read buffer that contains the requested batches.
 struct Part {
     start: usize,
-    /// Whole batches end here.
+    /// Byte position at which the complete batches end.
     stop: usize,
-    /// The offset behind their last event.
+    /// Offset after the last event in those batches.
     next: Offset,
-    /// Bytes of the batch that begins there.
+    /// Size in bytes of the batch that starts at `stop`.
     needed: usize,
 }
 
-/// The first batch begins at event `base`, and each other one where the last has ended: no checksum covers that.
+/// Locates and verifies the requested batches in `bytes`. The first batch must start at offset `base`, and each later
+/// batch where the previous one ends. This needs a separate check because checksums do not cover base offsets.
 fn part(bytes: &[u8], base: Offset, range: &Range<Offset>, bytes_max: usize) -> Result<Part, (usize, &'static str)> {
     let mut part = Part {
         start: 0,

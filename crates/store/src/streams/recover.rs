@@ -1,4 +1,4 @@
-//! What is found on disk when the streams are opened.
+//! Recovery of stream files when the streams are opened.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use machine::Offset;
 use super::Error;
 use super::segment::{self, Segment};
 
-/// Removes the directories of streams that the state does not know.
+/// Removes the directories of streams that are not in `positions`.
 pub(super) fn remove_unnamed(
     disk: &dyn Disk,
     directory: &Path,
@@ -30,14 +30,15 @@ pub(super) fn remove_unnamed(
     Ok(())
 }
 
-/// Cuts the stream in `directory` back to `end`, removes what lies wholly before `start`, and gives its segments.
+/// Truncates the stream in `directory` to `end`, deletes the segments that are entirely before `start`, and returns the
+/// remaining segments.
 pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Offset) -> Result<Vec<Segment>, Error> {
     let mut segments: Vec<Segment> = Vec::new();
-    // Without an event left it has no segment.
+    // An empty stream has no segments.
     let mut reached = if start == end { end } else { Offset(0) };
     if disk.exists(directory).map_err(Error::disk(directory))? {
         let bases = drop_whole(disk, directory, start..end, cut_whole(disk, directory, end)?)?;
-        // The first segment may begin before the start, never behind it.
+        // The first segment may begin before `start`, but not after it.
         reached = bases.first().map_or(reached, |base| start.min(*base));
         for (at, base) in bases.iter().enumerate() {
             let path = segment::path(directory, *base);
@@ -68,7 +69,7 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
     })
 }
 
-/// Removes segments that lie beyond the end as a whole, and gives the first offsets of the others.
+/// Deletes the segments that start at or after `end`, and returns the base offsets of the others.
 fn cut_whole(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<Vec<Offset>, Error> {
     let mut bases = Vec::new();
     let mut removed = false;
@@ -90,8 +91,8 @@ fn cut_whole(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<Vec<Offse
     Ok(bases)
 }
 
-/// Removes segments of which no event is left, and gives the first offsets of the others: a crash may have
-/// left any of those that were to be removed.
+/// Deletes the segments whose events have all been trimmed, and returns the base offsets of the others. Any subset of
+/// the trimmed segments may remain after a crash.
 fn drop_whole(
     disk: &dyn Disk,
     directory: &Path,
@@ -112,7 +113,7 @@ fn drop_whole(
     Ok(bases)
 }
 
-/// A segment that another follows holds nothing behind its last batch.
+/// Verifies that a segment has no data after its last batch. This is required of every segment except the last.
 fn whole(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
     let file = disk.open(&segment.path).map_err(Error::disk(&segment.path))?;
     if file.len().map_err(Error::disk(&segment.path))? == segment.bytes {
@@ -125,7 +126,7 @@ fn whole(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
     ))
 }
 
-/// Cuts off what lies behind the last batch that counts.
+/// Truncates the file after its last valid batch.
 fn cut(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
     let file = disk.open(&segment.path).map_err(Error::disk(&segment.path))?;
     if file.len().map_err(Error::disk(&segment.path))? != segment.bytes {

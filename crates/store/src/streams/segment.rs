@@ -1,7 +1,8 @@
-//! One file of a stream: a header of 32 bytes, then batches to its end.
+//! A segment file: a 32-byte header followed by batches.
 //!
-//! The header holds magic and format (12 bytes), the offset of the first event (8, little-endian), zeros (8), and the
-//! CRC-32C of everything before. It has nothing in it of the node: replicas' files are equal byte for byte.
+//! The header contains the magic and format number (12 bytes), the offset of the first event (8 bytes, little-endian),
+//! zeros (8 bytes), and the CRC-32C of the preceding bytes. It contains nothing node-specific, so the files of all
+//! replicas are identical.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,19 +15,19 @@ use super::{Error, SegmentSpan, StreamOptions};
 use crate::format::STREAM_SEGMENT;
 use crate::limits::{STREAM_INDEX_BYTES, STREAM_READ_BYTES};
 
-/// Bytes before the first batch.
+/// Size of the segment header.
 pub(super) const HEADER_BYTES: usize = 32;
 
-/// A segment as far as readers may see it.
+/// The part of a segment that is visible to readers.
 pub(super) struct Segment {
-    /// Offset of its first event.
+    /// Offset of the segment's first event.
     pub base: Offset,
     pub path: PathBuf,
-    /// Open as long as it is written to.
+    /// The open file, while the segment is being written.
     pub file: Option<Arc<dyn File>>,
-    /// Bytes that hold header and batches.
+    /// Valid length of the file in bytes, including the header.
     pub bytes: u64,
-    /// Time of its latest event.
+    /// Timestamp of the segment's latest event.
     pub last: TimeMs,
     pub index: Index,
 }
@@ -41,12 +42,13 @@ impl Segment {
     }
 }
 
-/// Where some of the batches of a segment begin, each with the time of the latest event before it.
+/// A sparse index of a segment's batches. Each entry has a base offset, a byte position, and the latest timestamp
+/// before that batch.
 #[derive(Default)]
 pub(super) struct Index(Vec<(Offset, u64, TimeMs)>);
 
 impl Index {
-    /// Notes a batch, if the last one noted is far enough before it.
+    /// Adds a batch to the index if it is at least `STREAM_INDEX_BYTES` after the previous entry.
     pub(super) fn note(&mut self, base: Offset, position: u64, latest: TimeMs) {
         if self
             .0
@@ -62,13 +64,13 @@ impl Index {
         self.0.len()
     }
 
-    /// Where to look for an event: a batch at or before its own, by its first event and its place.
+    /// Returns the base offset and byte position of the last indexed batch that starts at or before `offset`.
     pub(super) fn find(&self, offset: Offset) -> Option<(Offset, u64)> {
         let after = self.0.partition_point(|(base, ..)| *base <= offset);
         after.checked_sub(1).map(|at| (self.0[at].0, self.0[at].1))
     }
 
-    /// The last batch noted before which all events are older than `time`.
+    /// Returns the base offset of the last indexed batch that is preceded only by events older than `time`.
     pub(super) fn near(&self, time: TimeMs) -> Option<Offset> {
         let after = self.0.partition_point(|(.., latest)| *latest < time);
         after.checked_sub(1).map(|at| self.0[at].0)
@@ -88,7 +90,7 @@ pub(super) fn path(directory: &Path, base: Offset) -> PathBuf {
     directory.join(format!("{:020}.segment", base.0))
 }
 
-/// The first offset of the segment that lies at `path`, if it is one.
+/// Parses the base offset from a segment's file name. Returns `None` for other files.
 pub(super) fn base_of(path: &Path) -> Option<Offset> {
     let digits = path.file_name()?.to_str()?.strip_suffix(".segment")?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -97,13 +99,13 @@ pub(super) fn base_of(path: &Path) -> Option<Offset> {
     digits.parse().ok().map(Offset)
 }
 
-/// Whether a batch of that size still goes into a segment that has come so far.
+/// Returns whether a batch of `batch_bytes` fits in a segment at `position`. Any batch fits in an empty segment.
 pub(super) fn has_room(options: &StreamOptions, position: u64, batch_bytes: usize) -> bool {
     position == HEADER_BYTES as u64 || position + batch_bytes as u64 <= options.segment_bytes
 }
 
-/// Reads a segment from its start up to the event before `end`, checking everything, and gives it with the offset that
-/// it reached: `end`, or less when the file ends there.
+/// Reads and verifies a segment up to offset `end`, exclusive. Returns the segment and the offset reached, which is
+/// less than `end` if the file ends earlier.
 pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> Result<(Segment, Offset), Error> {
     let file = disk.open(path).map_err(Error::disk(path))?;
     let length = file.len().map_err(Error::disk(path))?;
@@ -148,7 +150,7 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
     Ok((segment, next))
 }
 
-/// Reads a file front to back in large steps.
+/// A buffer for reading a file sequentially in large chunks.
 struct Window<'a> {
     file: &'a dyn File,
     path: &'a Path,
@@ -168,7 +170,7 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// The next `count` bytes from `position` on, or as many as there are.
+    /// Returns `count` bytes starting at `position`, or fewer at the end of the file.
     fn at(&mut self, position: u64, count: usize) -> Result<&[u8], Error> {
         let held = self.start + self.buffer.len() as u64;
         if position < self.start || position + count as u64 > held {

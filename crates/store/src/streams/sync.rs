@@ -6,7 +6,7 @@ use environment::{Disk, File};
 
 use super::Error;
 
-/// The sync of what was written to the streams up to one moment. Holds no borrow of them.
+/// A job that syncs the stream data written before its creation. It does not borrow the streams.
 #[must_use = "what was written is durable only once this has run"]
 pub struct SyncJob {
     pub(super) disk: Arc<dyn Disk>,
@@ -15,10 +15,10 @@ pub struct SyncJob {
 }
 
 impl SyncJob {
-    /// Returns when it is all durable. Blocks.
+    /// Syncs the files and directories, blocking until they are durable.
     ///
     /// # Errors
-    /// [`Error::Disk`]: what is durable is unknown, and the node must stop.
+    /// After [`Error::Disk`], the durability of the data is unknown, and the node must stop.
     pub fn run(self) -> Result<(), Error> {
         for (path, file) in &self.files {
             let synced = match file {

@@ -1,4 +1,4 @@
-//! The streams' promises, on a disk that forgets what was not synced.
+//! Tests of streams, on a simulated disk that loses unsynced data.
 
 mod hostile;
 
@@ -45,7 +45,7 @@ fn open(disk: &CrashDisk, positions: &[(&str, u64)]) -> Result<Streams, Error> {
     )
 }
 
-/// Appends events in batches of three, from the stream's end to `to`.
+/// Appends events in batches of three until the stream ends at `to`.
 fn fill(streams: &mut Streams, stream: &str, to: u64) {
     let mut from = streams.next(stream).0;
     while from < to {
@@ -214,7 +214,7 @@ async fn streams_are_cut_back_and_made_again_byte_for_byte() {
     }
 }
 
-/// The files of a stream that never went further.
+/// Returns the files of a stream that was only ever written up to `end`.
 fn files_of(end: u64) -> Vec<(PathBuf, Vec<u8>)> {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
@@ -285,7 +285,7 @@ async fn a_position_within_a_batch_or_beyond_the_files_is_an_error() {
         open(&disk.kill(), &[("ledger.none", 1)]).err().unwrap(),
         Error::Short { .. }
     ));
-    // A segment is gone.
+    // Delete a segment.
     let first = files(&disk)[0].0.clone();
     environment::Disk::remove_file(&disk, &files(&disk)[1].0).unwrap();
     assert!(matches!(
@@ -314,7 +314,7 @@ async fn every_damage_before_the_position_names_file_and_offset() {
                     assert!(offset <= at as u64 && at as u64 - offset < 400, "{offset} for {at}");
                 }
                 Some(Error::Format(_)) => assert!(at < HEADER_BYTES, "{at}"),
-                // Partition leader epoch: no part of what Kafka's checksum covers, and nothing that is read.
+                // Kafka's checksum does not cover the partition leader epoch, and the field is never read.
                 None => assert!(is_epoch(&whole, at), "{at}"),
                 Some(other) => panic!("byte {at}: {other}"),
             }
@@ -380,13 +380,13 @@ async fn what_was_synced_survives_any_crash() {
                 fill(&mut streams, STREAM, to);
                 let job = streams.begin_sync();
                 let end = streams.next(STREAM).0;
-                // More is written while the sync runs.
+                // Write more events while the sync is pending.
                 fill(&mut streams, STREAM, end + 3 * dice.below(10));
                 if dice.flip() {
                     job.run().unwrap();
                     synced = end;
                 } else {
-                    // Not run before the crash: nothing may count on it. What follows would lose it: stop here.
+                    // The job does not run before the crash. Stop here, because a later sync would not cover its files.
                     break;
                 }
             }
@@ -479,7 +479,7 @@ async fn waits_end_when_the_stream_grows_and_when_it_is_closed() {
     drop(streams);
     within(third).await;
     within(wait(1000)).await;
-    // What is there can still be read.
+    // Existing events remain readable after the writer is dropped.
     assert_eq!(all(&reader, STREAM, 100), expected(0..6));
 }
 
@@ -521,7 +521,7 @@ async fn segments_are_listed_found_missing_and_put_in_place() {
     listing.check(disk_of).unwrap();
     assert!(wanted[STREAM].segments.len() > 3);
     let before = files(&disk);
-    // Another node has a part of it, something of its own behind, and a stream that the snapshot does not know.
+    // Simulate a node that has some of the segments, later events, and a stream that is not in the snapshot.
     fill(&mut streams, STREAM, 420);
     fill(&mut streams, "other.stream", 9);
     drop(streams);
@@ -533,7 +533,7 @@ async fn segments_are_listed_found_missing_and_put_in_place() {
     disk_of.rename(&to, &segment_path(from, STREAM, moved.base)).unwrap();
     assert_eq!(missing(disk_of, home, &wanted).unwrap(), [(STREAM.to_owned(), moved)]);
     place(disk_of, home, &wanted, from, &BTreeMap::new()).unwrap();
-    // A second time changes nothing.
+    // The operation is idempotent.
     place(disk_of, home, &wanted, from, &BTreeMap::new()).unwrap();
     assert_eq!(files(&disk), before);
     let streams = open(&disk, &[(STREAM, 300)]).unwrap();
@@ -592,7 +592,7 @@ async fn a_flipped_byte_is_found_by_a_check_and_by_whoever_looks_for_the_segment
         let file = environment.disk.open(&first).unwrap();
         file.write_all_at(&[whole[at] ^ 1], at as u64).unwrap();
         assert!(listing.check(&*environment.disk).is_err(), "byte {at}");
-        // A snapshot that named these bytes would have the damage taken for what everybody should hold.
+        // If a snapshot included these bytes, every node would treat the corrupt data as valid.
         let named = listing.extents(&*environment.disk, &mut KnownDigests::default());
         assert!(named.is_err(), "byte {at}");
         let missing = missing(&*environment.disk, Path::new(DIRECTORY), &wanted).unwrap();
@@ -615,7 +615,7 @@ async fn a_byte_that_flips_while_a_stream_is_read_is_never_given_out() {
     for at in HEADER_BYTES..whole.len() {
         file.write_all_at(&[whole[at] ^ 2], at as u64).unwrap();
         match read() {
-            // Those before the damage are right, and whoever reads on from there meets it.
+            // Events before the corruption are correct, and the next read fails.
             Ok(events) if events.len() < right.len() => {
                 assert!(right.starts_with(&events), "byte {at}");
                 let next = Offset(events.len() as u64);

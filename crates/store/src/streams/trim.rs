@@ -1,7 +1,7 @@
-//! Letting go of the oldest events: at once for readers, and on disk by whole segments once it is safe.
+//! Trimming of old events. Readers see a trim immediately, and whole segments are deleted later.
 //!
-//! A segment is removed only when a durable state says that the stream begins behind it. So whatever a crash leaves, the
-//! files hold all that the state asks for, and what is too much is removed when the streams are opened.
+//! A segment is deleted only when a durable checkpoint records a start offset after it. After any crash, the files
+//! therefore contain all events that the state requires. Leftover segments are deleted when the streams are opened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,30 +14,31 @@ use machine::Offset;
 use super::segment::Segment;
 use super::{Error, Streams};
 
-/// Where trimmed streams began and ended at one moment.
+/// The start and end offsets of the trimmed streams at one point in time.
 #[derive(Debug, Clone, Default)]
 pub struct Trimmed {
     extents: BTreeMap<String, (Offset, Offset)>,
     forgotten: BTreeSet<PathBuf>,
 }
 
-/// Files that nobody will ask for again. Holds no borrow of the streams.
+/// A job that deletes files that are no longer needed. It does not borrow the streams.
 #[must_use = "the files are still there until this has run"]
 pub struct Removal {
     disk: Arc<dyn Disk>,
     files: Vec<PathBuf>,
     directories: BTreeSet<PathBuf>,
-    /// Directories that go as a whole.
+    /// Directories of deleted streams, which are removed recursively.
     forgotten: Vec<PathBuf>,
 }
 
 impl Removal {
-    /// Removes them. Blocks. What cannot be removed now is removed when the streams are opened the next time.
+    /// Deletes the files. This call blocks. Files that cannot be deleted now are deleted when the streams are next
+    /// opened.
     ///
     /// # Errors
-    /// [`Error::Disk`]: some of them are still there.
+    /// After [`Error::Disk`], some of the files still exist.
     pub fn run(self) -> Result<(), Error> {
-        // Another removal may have taken a whole directory meanwhile; and of some streams nothing was ever flushed.
+        // A path may not exist: another job may have removed its directory, or the stream may never have been flushed.
         let done = |path: &PathBuf, result: io::Result<()>| match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             result => result.map_err(Error::disk(path)),
@@ -55,8 +56,8 @@ impl Removal {
     }
 }
 
-/// How many segments, the first ones, a stream that begins and ends there does not need. With no event left it needs none
-/// of those that it had: the next event begins one.
+/// Returns the number of leading segments that a stream with the range `start..end` does not need. An empty stream
+/// needs none of its earlier segments, because its next event starts a new one.
 pub(super) fn gone(segments: &[Segment], start: Offset, end: Offset) -> usize {
     if start == end {
         return segments.partition_point(|segment| segment.base < end);
@@ -66,19 +67,23 @@ pub(super) fn gone(segments: &[Segment], start: Offset, end: Offset) -> usize {
 }
 
 impl Streams {
-    /// Streams begin there from now on; readers see it with the next [`Streams::flush`]. To be called behind each entry,
-    /// since the event that follows on a stream without any begins a segment: on every replica, and again after a crash.
-    /// A stream that had a start and has none now is no more, and its name is never used again.
-    /// Does nothing where the starts are the same value as before.
+    /// Sets the start offsets of the streams. Readers see them after the next [`Streams::flush`]. Does nothing if
+    /// `starts` is the same `Arc` as before.
+    ///
+    /// Call this after every entry. The next event of an empty stream starts a new segment, and segment boundaries must
+    /// be the same on every replica and after a crash.
+    ///
+    /// A stream that is no longer in `starts` is deleted. Its name is never reused.
     pub fn trim(&mut self, starts: &Arc<BTreeMap<String, Offset>>) {
         if Arc::ptr_eq(&self.starts, starts) {
             return;
         }
         for (stream, start) in &**starts {
             match self.tails.get_mut(stream) {
-                // It may begin behind all that it has: events of another cluster are to come, which has let go of those between.
+                // The start may be after the last event, if events are copied from a cluster that has trimmed those in
+                // between.
                 Some(tail) if tail.next <= *start => (tail.next, tail.position) = (*start, None),
-                // The same, of one that is new.
+                // The same can happen to a stream that does not exist yet.
                 None if *start > Offset(0) => self.add(stream, *start, *start, Vec::new()),
                 Some(_) | None => {}
             }
@@ -92,7 +97,7 @@ impl Streams {
         self.trimmed_anew = true;
     }
 
-    /// Shows readers where streams begin.
+    /// Makes the start offsets visible to readers.
     pub(super) fn show_starts(&self) {
         for (stream, start) in &*self.starts {
             if let Some(tail) = self.tails.get(stream) {
@@ -103,13 +108,14 @@ impl Streams {
         }
     }
 
-    /// Whether streams were trimmed since [`Streams::trimmed`] was last asked for.
+    /// Returns whether any stream was trimmed since the last call to [`Streams::trimmed`].
     #[must_use]
     pub fn is_trimmed_anew(&self) -> bool {
         self.trimmed_anew
     }
 
-    /// Where trimmed streams begin and end now: to be taken with the checkpoint that makes this durable.
+    /// Returns the current ranges of the trimmed streams. Call this when starting the checkpoint that makes them
+    /// durable.
     pub fn trimmed(&mut self) -> Trimmed {
         self.trimmed_anew = false;
         let extents = self.starts.keys().filter_map(|stream| {
@@ -122,18 +128,19 @@ impl Streams {
         }
     }
 
-    /// To be called when a listing has come to its end: lets go of what could not go because of it.
+    /// Retries the deletions that a listing postponed. Call this after dropping a listing.
     pub fn remove_postponed(&mut self) -> Removal {
         let postponed = std::mem::take(&mut self.postponed);
         self.remove_trimmed(&postponed)
     }
 
-    /// Lets go of the segments that lie wholly before the starts in `trimmed`, once the checkpoint that was taken with it
-    /// is durable, and gives their files to be removed.
+    /// Drops the segments that are entirely before the start offsets in `trimmed`, and returns a job that deletes their
+    /// files. The checkpoint taken with `trimmed` must be durable.
     ///
-    /// The segment in which the durable state ends stays as long as one of its events does: where the next segment begins
-    /// depends on how full it is, and must be the same after a crash and on every replica. As long as somebody looks at a
-    /// [`Listing`](super::Listing) nothing goes: see [`Streams::remove_postponed`].
+    /// The segment in which the durable state ends is retained while it has a live event. Its size determines where the
+    /// next segment starts, which must be the same after a crash and on every replica.
+    ///
+    /// Nothing is deleted while a [`Listing`](super::Listing) exists. See [`Streams::remove_postponed`].
     pub fn remove_trimmed(&mut self, trimmed: &Trimmed) -> Removal {
         let mut removal = Removal {
             disk: self.disk.clone(),

@@ -1,7 +1,7 @@
 use super::Code;
 
 impl Code {
-    /// What to do about it, for people. What a problem's own detail says goes before it.
+    /// Returns human-readable advice for the error. Any advice in a problem's detail takes precedence.
     #[must_use]
     pub fn advice(self) -> &'static str {
         match self {

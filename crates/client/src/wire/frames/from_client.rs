@@ -4,7 +4,7 @@ use super::reader::{Reader, put_bytes, put_label, put_option, put_varint};
 use super::{FrameError, RawFrame, encode, kind};
 use crate::wire::limits;
 
-/// A text that is shown to nobody by accident.
+/// A string whose `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);
 
@@ -17,48 +17,49 @@ impl std::fmt::Debug for Secret {
 /// The client's first frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// Lowest version of the protocol that it speaks.
+    /// The lowest protocol version that the client supports.
     pub version_min: u16,
-    /// Highest version of the protocol that it speaks.
+    /// The highest protocol version that the client supports.
     pub version_max: u16,
-    /// The cluster it wants, once it knows one: a server of another answers `wrong_cluster`.
+    /// The expected cluster id, once the client knows it. A server of a different cluster responds with
+    /// `wrong_cluster`.
     pub cluster: Option<u64>,
-    /// For people: what the client is called.
+    /// The client's display name.
     pub name: String,
-    /// For people: version of the client's binary.
+    /// The version of the client's binary, for display only.
     pub binary: String,
-    /// Says who the client is, if it has no certificate.
+    /// The token that authenticates a client without a certificate.
     pub token: Option<Secret>,
 }
 
-/// Who asks, so that a repeat is known as one.
+/// A command's idempotency key, by which the cluster recognizes a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
-    /// The session.
+    /// The session id.
     pub session: u64,
-    /// The request's position in it, from 1.
+    /// The command's sequence number in the session, starting at 1.
     pub sequence: u64,
-    /// The client has the replies to all sequences below this one and will never ask for them again.
+    /// The client has received the replies for all lower sequence numbers, and will never retry them.
     pub settled: u64,
 }
 
-/// A command.
+/// A request to run a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Submit {
-    /// Without one, the request is never sent again by anybody.
+    /// The idempotency key. A request without one is never retried.
     pub claim: Option<Claim>,
     /// The application's name.
     pub application: String,
     /// The command's name.
     pub command: String,
-    /// Version of the command's payload.
+    /// The version of the command's payload.
     pub version: u16,
-    /// The payload.
+    /// The encoded payload.
     pub payload: Bytes,
 }
 
 impl Submit {
-    /// Appends the body, byte for byte a request as it stands in an entry.
+    /// Appends the body, which is encoded exactly like a request in a log entry.
     pub fn encode_body(&self, out: &mut Vec<u8>) {
         self.borrowed().encode_body(out);
     }
@@ -74,7 +75,7 @@ impl Submit {
     }
 }
 
-/// A [`Submit`] whose parts lie elsewhere.
+/// A [`Submit`] with borrowed fields.
 pub(crate) struct SubmitRef<'a> {
     pub(crate) claim: Option<Claim>,
     pub(crate) application: &'a str,
@@ -84,10 +85,10 @@ pub(crate) struct SubmitRef<'a> {
 }
 
 impl SubmitRef<'_> {
-    /// Appends the frame.
+    /// Appends the frame to `out`.
     ///
     /// # Errors
-    /// [`FrameError::Length`]; `out` is then as it was.
+    /// Returns [`FrameError::Length`] if the frame is too large. `out` is then unchanged.
     pub(crate) fn encode(&self, correlation: u64, out: &mut Vec<u8>) -> Result<(), FrameError> {
         encode(kind::SUBMIT, correlation, out, |out| self.encode_body(out))
     }
@@ -114,28 +115,29 @@ pub struct Get {
     pub table: String,
     /// The row's key.
     pub key: Bytes,
-    /// Whether what the node that answers has applied will do; else every acknowledged command is seen.
+    /// Whether the node may serve the read from its local state. If `false`, the read reflects every acknowledged
+    /// command.
     pub stale: bool,
 }
 
-/// What a client sends.
+/// A frame from a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FromClient {
     /// Kind 1: the first frame.
     Hello(Hello),
     /// Kind 3: a command.
     Submit(Submit),
-    /// Kind 4: asks for a session.
+    /// Kind 4: a request to open a session.
     OpenSession,
     /// Kind 8: a read of one row.
     Get(Get),
 }
 
 impl FromClient {
-    /// Appends the frame.
+    /// Appends the frame to `out`.
     ///
     /// # Errors
-    /// [`FrameError::Length`]; `out` is then as it was.
+    /// Returns [`FrameError::Length`] if the frame is too large. `out` is then unchanged.
     pub fn encode(&self, correlation: u64, out: &mut Vec<u8>) -> Result<(), FrameError> {
         match self {
             FromClient::Hello(hello) => encode(kind::HELLO, correlation, out, |out| {
@@ -144,7 +146,7 @@ impl FromClient {
                 put_option(hello.cluster.as_ref(), out, |cluster, out| put_varint(*cluster, out));
                 put_label(&hello.name, out);
                 put_label(&hello.binary, out);
-                // Nodes of earlier releases read no further.
+                // Nodes of earlier releases ignore this trailing field.
                 if let Some(token) = &hello.token {
                     put_option(Some(token), out, |token, out| put_bytes(token.0.as_bytes(), out));
                 }
@@ -160,7 +162,7 @@ impl FromClient {
         }
     }
 
-    /// What a frame says.
+    /// Decodes the body of a frame.
     ///
     /// # Errors
     /// See [`FrameError`].

@@ -7,87 +7,89 @@ use crate::wire::{Code, limits};
 /// The server's first frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HelloAnswer {
-    /// The version that both ends now speak.
+    /// The negotiated protocol version.
     pub version: u16,
-    /// The cluster.
+    /// The cluster id.
     pub cluster: u64,
-    /// The node that answers.
+    /// The id of the responding node.
     pub node: u64,
-    /// For people: version of the server's binary.
+    /// The version of the server's binary, for display only.
     pub binary: String,
-    /// `HOST:PORT` of the leader's HTTP, if one is known.
+    /// The leader's HTTP address (`HOST:PORT`), if a leader is known.
     pub leader_http: Option<String>,
-    /// `HOST:PORT` of every member's HTTP, at most [`limits::HELLO_ADDRESSES_MAX`].
+    /// The HTTP addresses (`HOST:PORT`) of the members, up to [`limits::HELLO_ADDRESSES_MAX`].
     pub members_http: Vec<String>,
-    /// Counts from 1, and one more each time that the cluster went on without a majority of its members.
+    /// The cluster's epoch. It starts at 1, and increases with each recovery from a lost quorum.
     pub epoch: u64,
-    /// Behind which entry acknowledged commands may have been lost the last time; 0 before the first.
+    /// The log index after which acknowledged commands may have been lost in the latest recovery, or 0 if there has
+    /// been no recovery.
     pub lost_behind: u64,
 }
 
-/// The answer to a command.
+/// The response to a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// The entry in which the command was applied; a repeat gives the first one's.
+    /// The index of the log entry in which the command was applied. A retry returns the original index.
     pub index: u64,
-    /// What came of it.
+    /// The outcome of the command.
     pub outcome: Outcome,
 }
 
-/// What came of a command.
+/// The outcome of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// 1: done; the application's reply.
+    /// 1: the command was applied. Contains the application's reply.
     Applied(Bytes),
-    /// 2: the application declined; nothing was changed.
+    /// 2: the application refused the command. Nothing was changed.
     Refused(Bytes),
-    /// 3: the command could not be run, or ended in a trap; nothing was changed.
+    /// 3: the command could not be run, or trapped. Nothing was changed.
     Failed(Failure),
-    /// 4: the session is unknown or has forgotten the sequence: not applied now, and whether before cannot be known.
+    /// 4: the session is unknown, or no longer has the result for the sequence number. This attempt was not applied,
+    /// but an earlier one may have been.
     SessionExpired,
 }
 
-/// Why a command failed.
+/// The reason why a command failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// The kind.
+    /// The error code.
     pub code: Code,
-    /// For people.
+    /// A human-readable description.
     pub detail: String,
 }
 
-/// The answer to a read of one row.
+/// The response to a read of one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// The index that it shows.
+    /// The log index that the read reflects.
     pub index: u64,
-    /// The row's document, in the shape of the version in force; none: there is no such row.
+    /// The row's document in the shape of the active version, or `None` if the row does not exist.
     pub document: Option<Bytes>,
 }
 
-/// A request that has no reply.
+/// An error response to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErrorAnswer {
-    /// The kind.
+    /// The error code.
     pub code: Code,
-    /// For people: what, why, and what to do.
+    /// A human-readable description of the error, its cause and its remedy.
     pub detail: String,
-    /// `HOST:PORT` of the leader's HTTP, if that is where to go.
+    /// The leader's HTTP address (`HOST:PORT`), if the client should retry there.
     pub leader_http: Option<String>,
 }
 
-/// What a server sends.
+/// A frame from a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FromServer {
     /// Kind 2: the first frame.
     HelloAnswer(HelloAnswer),
-    /// Kind 5: the answer to a Submit.
+    /// Kind 5: the response to a Submit.
     Reply(Reply),
-    /// Kind 6: the answer to an OpenSession: the session's id.
+    /// Kind 6: the response to an OpenSession, with the session id.
     SessionOpened(u64),
-    /// Kind 7: in place of the answer.
+    /// Kind 7: an error instead of the normal response.
     Error(ErrorAnswer),
-    /// Kind 9: the answer to a Get.
+    /// Kind 9: the response to a Get.
     Row(Row),
 }
 
@@ -98,7 +100,7 @@ mod outcome {
     pub(super) const SESSION_EXPIRED: u64 = 4;
 }
 
-/// Number and name: a reader that does not know the number can still show the name.
+/// Writes the code's number and name, so that a reader that does not know the number can still display the name.
 fn put_code(code: Code, out: &mut Vec<u8>) {
     put_varint(code.number().into(), out);
     put_bytes(code.name().as_bytes(), out);
@@ -180,7 +182,7 @@ impl HelloAnswer {
             return Err(reader.invalid("more addresses than there may be"));
         }
         let members_http = (0..count).map(|_| reader.name()).collect::<Result<_, _>>()?;
-        // Nodes of the first release end here.
+        // Nodes of the first release send no further fields.
         let (epoch, lost_behind) = match reader.is_at_end() {
             true => (1, 0),
             false => (reader.varint()?, reader.varint()?),
@@ -199,10 +201,10 @@ impl HelloAnswer {
 }
 
 impl FromServer {
-    /// Appends the frame.
+    /// Appends the frame to `out`.
     ///
     /// # Errors
-    /// [`FrameError::Length`]; `out` is then as it was.
+    /// Returns [`FrameError::Length`] if the frame is too large. `out` is then unchanged.
     pub fn encode(&self, correlation: u64, out: &mut Vec<u8>) -> Result<(), FrameError> {
         match self {
             FromServer::HelloAnswer(answer) => {
@@ -226,7 +228,7 @@ impl FromServer {
         }
     }
 
-    /// What a frame says.
+    /// Decodes the body of a frame.
     ///
     /// # Errors
     /// See [`FrameError`].

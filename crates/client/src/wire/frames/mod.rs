@@ -1,22 +1,24 @@
-//! The framed client protocol, version 1. It shares its port with HTTP: a connection whose first eight bytes are
-//! [`MAGIC`] speaks it.
+//! The binary client protocol, version 1. It shares its port with HTTP: a connection uses this protocol if its first
+//! eight bytes are [`MAGIC`].
 //!
-//! After the magic the client sends [`FromClient::Hello`] and the server answers [`FromServer::HelloAnswer`] (or
-//! [`FromServer::Error`] with `version_unsupported` or `wrong_cluster`, and closes); after that there are requests and
-//! answers, many in flight, the answers in any order. A frame is
+//! After the magic bytes, the client sends [`FromClient::Hello`]. The server responds with [`FromServer::HelloAnswer`],
+//! or with a [`FromServer::Error`] of `version_unsupported` or `wrong_cluster` and then closes the connection. After
+//! the handshake, many requests can be in flight, and responses can arrive in any order. A frame has this layout:
 //!
 //! ```text
 //! u32le length of what follows | u8 kind | u64le correlation id | body
 //! ```
 //!
-//! An answer carries the correlation id of its request; the client chooses ids, and never one that is still in flight
-//! on the connection. Id 0 is that of the Hello, and of an error that concerns the whole connection, after which the server
-//! closes it. Integers in bodies are little-endian varints (LEB128), texts and byte strings carry their length in
-//! front, options a 0 or 1. The body of a Submit is, byte for byte, a request as it stands in an entry of the log, so
-//! that a server may keep the bytes.
+//! A response has the correlation id of its request. The client chooses the ids, and must not reuse one that is still
+//! in flight on the connection. Id 0 is reserved for the Hello, and for an error that applies to the whole connection,
+//! after which the server closes it.
 //!
-//! Hello and its answer keep their layout in every version: later versions add behind, and readers ignore what is
-//! behind the fields they know. Every other body must end where its fields do.
+//! In bodies, integers are little-endian varints (LEB128), strings and byte strings have a length prefix, and optional
+//! values have a prefix of 0 or 1. The body of a Submit is encoded exactly like a request in a log entry, so that a
+//! server can store the bytes unchanged.
+//!
+//! Hello and its response have the same layout in every version. Later versions may append fields, and readers ignore
+//! any data after the fields that they know. No other body may have trailing data.
 
 mod error;
 mod from_client;
@@ -30,21 +32,21 @@ pub use from_client::{Claim, FromClient, Get, Hello, Secret, Submit};
 pub use from_server::{ErrorAnswer, Failure, FromServer, HelloAnswer, Outcome, Reply, Row};
 pub use raw::{RawFrame, decode, encode};
 
-/// The first bytes of a connection that speaks this protocol.
+/// The first bytes of every connection that uses this protocol.
 pub const MAGIC: &[u8; 8] = b"SEACHNG1";
-/// The lowest version that this binary speaks.
+/// The lowest protocol version that this binary supports.
 pub const VERSION_MIN: u16 = 1;
-/// The highest version that this binary speaks.
+/// The highest protocol version that this binary supports.
 pub const VERSION_MAX: u16 = 1;
 
-/// The version to speak, given what the other end offers: the highest that both know.
+/// Returns the highest protocol version in the offered range that this binary supports, if any.
 #[must_use]
 pub fn negotiate(min: u16, max: u16) -> Option<u16> {
     let highest = max.min(VERSION_MAX);
     (highest >= min.max(VERSION_MIN)).then_some(highest)
 }
 
-/// Kinds of frames. Numbers are never used again for something else.
+/// The frame kinds. A number is never reused.
 mod kind {
     pub(super) const HELLO: u8 = 1;
     pub(super) const HELLO_ANSWER: u8 = 2;

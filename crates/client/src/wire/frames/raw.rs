@@ -3,27 +3,27 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::FrameError;
 use crate::wire::limits;
 
-/// Bytes of a frame's length field.
+/// The size of a frame's length field.
 const LENGTH_BYTES: usize = 4;
-/// Bytes of kind and correlation id.
+/// The combined size of the kind and the correlation id.
 pub(super) const HEADER_BYTES: usize = 9;
 
-/// A frame whose body has not been looked at.
+/// A frame whose body has not been decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawFrame {
-    /// Number of the kind.
+    /// The frame's kind.
     pub kind: u8,
     /// The correlation id.
     pub correlation: u64,
-    /// The body; shares the memory it was read into.
+    /// The body, which shares the memory of the read buffer.
     pub body: Bytes,
 }
 
-/// Takes the first frame out of `buffer`, or none when more bytes must be read first. Never reserves more memory than
-/// one frame may have.
+/// Removes the first frame from `buffer` and returns it, or returns `None` if it is incomplete. Never reserves more
+/// memory than the maximum frame size.
 ///
 /// # Errors
-/// [`FrameError::Length`] or [`FrameError::Http`], as soon as the length is there.
+/// Returns [`FrameError::Length`] or [`FrameError::Http`] as soon as the length field has arrived.
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<RawFrame>, FrameError> {
     let Some(length) = buffer.first_chunk::<LENGTH_BYTES>() else {
         return Ok(None);
@@ -52,10 +52,10 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Option<RawFrame>, FrameError> {
     }))
 }
 
-/// Appends a frame whose body `body` writes.
+/// Appends a frame to `out`. The closure `body` writes its body.
 ///
 /// # Errors
-/// [`FrameError::Length`] when it would be longer than a frame may be; `out` is then as it was.
+/// Returns [`FrameError::Length`] if the frame is too large. `out` is then unchanged.
 pub fn encode(
     kind: u8,
     correlation: u64,

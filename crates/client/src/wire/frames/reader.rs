@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{FrameError, RawFrame};
 use crate::wire::limits;
 
-/// Reads a body from its start. Never panics, never allocates for more than the bytes that are there.
+/// A cursor over a frame's body. It never panics, and never allocates more than the size of the body.
 pub(super) struct Reader<'a> {
     frame: &'a RawFrame,
     at: usize,
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A byte string that shares the frame's memory.
+    /// Reads a byte string, which shares the frame's memory.
     pub(super) fn bytes(&mut self) -> Result<Bytes, FrameError> {
         let slice = self.slice()?;
         Ok(self.frame.body.slice_ref(slice))
@@ -127,7 +127,7 @@ pub(super) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// A text for people, cut to what a reader takes.
+/// Writes a human-readable message, truncated to the length that a reader accepts.
 pub(super) fn put_detail(text: &str, out: &mut Vec<u8>) {
     put_bytes(
         &text.as_bytes()[..text.floor_char_boundary(limits::DETAIL_BYTES_MAX)],
@@ -135,7 +135,7 @@ pub(super) fn put_detail(text: &str, out: &mut Vec<u8>) {
     );
 }
 
-/// A name for people, cut to what a reader takes.
+/// Writes a display name, truncated to the length that a reader accepts.
 pub(super) fn put_label(text: &str, out: &mut Vec<u8>) {
     put_bytes(
         &text.as_bytes()[..text.floor_char_boundary(limits::NAME_BYTES_MAX)],

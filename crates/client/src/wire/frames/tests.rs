@@ -99,7 +99,7 @@ fn from_server() -> impl Strategy<Value = FromServer> {
     ]
 }
 
-/// Hands the bytes over in pieces, as a socket would.
+/// Decodes frames from bytes that arrive in chunks, as they would from a socket.
 fn frames_of(bytes: &[u8], piece: usize) -> Result<Vec<RawFrame>, FrameError> {
     let mut buffer = BytesMut::new();
     let mut frames = Vec::new();
@@ -227,7 +227,7 @@ fn an_unknown_code_keeps_its_name() {
     );
 }
 
-/// Released bytes are read for ever: these may be added to, never changed.
+/// Released encodings must stay readable: lines may be added to the expected file, but never changed.
 #[test]
 fn the_bytes_of_version_1() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -306,7 +306,7 @@ fn versions_are_negotiated() {
     assert_eq!(negotiate(9, 1), None);
 }
 
-/// The first of the frames that `bytes` holds.
+/// Returns the first frame in `bytes`.
 fn first(bytes: &[u8]) -> RawFrame {
     frames_of(bytes, bytes.len()).unwrap().remove(0)
 }
@@ -329,7 +329,7 @@ fn a_text_for_people_is_cut_where_it_is_encoded_and_refused_where_it_is_not() {
             other => panic!("{other:?}"),
         }
     }
-    // A body that another program wrote: code, then a text one byte longer than may be.
+    // Another implementation may not truncate the detail, so the decoder must reject one that is too long.
     for (bytes, fits) in [(limits::DETAIL_BYTES_MAX, true), (limits::DETAIL_BYTES_MAX + 1, false)] {
         let mut out = Vec::new();
         encode(kind::ERROR, 0, &mut out, |out| {
@@ -386,7 +386,7 @@ fn a_hello_names_no_more_addresses_than_may_be() {
             other => panic!("{other:?}"),
         }
     }
-    // A node of the first release says nothing of epochs.
+    // A node of the first release sends no epoch.
     let mut out = Vec::new();
     encode(kind::HELLO_ANSWER, 0, &mut out, |out| {
         [1, 1, 1].into_iter().for_each(|number| reader::put_varint(number, out));
@@ -398,7 +398,7 @@ fn a_hello_names_no_more_addresses_than_may_be() {
         FromServer::HelloAnswer(answer) => assert_eq!((answer.epoch, answer.lost_behind), (1, 0)),
         other => panic!("{other:?}"),
     }
-    // A count that lies.
+    // The address count exceeds the limit.
     let mut out = Vec::new();
     encode(kind::HELLO_ANSWER, 0, &mut out, |out| {
         for number in [1, 1, 1] {

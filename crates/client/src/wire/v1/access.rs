@@ -1,47 +1,48 @@
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/access`
+/// The response to `GET /v1/access`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccessInfo {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// Whether whoever shows no credentials has only what the principal `anonymous` was given. If not, everybody may do everything.
+    /// Whether credentials are required. If so, a client without credentials has only the roles of the principal
+    /// `anonymous`. If not, every client has every permission.
     pub required: bool,
-    /// The principal that asks.
+    /// The caller's principal.
     pub you: String,
-    /// Groups that it belongs to.
+    /// The groups to which the caller belongs.
     pub groups: Vec<String>,
 }
 
-/// `PUT /v1/access`
+/// The request body of `PUT /v1/access`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AccessRequest {
-    /// Whether credentials are to be required.
+    /// Whether to require credentials.
     pub required: bool,
 }
 
-/// The answer to whatever changes who may do what.
+/// The response to a request that changes access control.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccessChanged {
-    /// The entry from which on it counts.
+    /// The log index at which the change takes effect.
     pub index: u64,
 }
 
-/// `POST /v1/access/recover`
+/// The response to `POST /v1/access/recover`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccessRecovery {
-    /// The entry that says it.
+    /// The index of the log entry that records the request.
     pub index: u64,
-    /// Owners of voters' data directories who have said it within the last hour.
+    /// The number of owners of voters' data directories who have requested recovery within the last hour.
     pub said: usize,
-    /// As many as must.
+    /// The number of owners who must request recovery.
     pub needed: usize,
-    /// Whether the owner of a member makes an administrator now.
+    /// Whether the owner of a member can now create an administrator.
     pub recovered: bool,
 }
 
@@ -50,142 +51,142 @@ pub struct AccessRecovery {
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams))]
 #[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
 pub struct AccessCheckParameters {
-    /// Who.
+    /// The principal to check.
     pub principal: String,
-    /// What, as a role grants it.
+    /// The permission to check, written as a grant.
     #[cfg_attr(feature = "openapi", param(example = "send ledger transfer"))]
     pub right: String,
-    /// Groups that whoever vouches for the principal says it belongs to, with commas between them.
+    /// A comma-separated list of the groups that the principal's certificate or identity provider would assert.
     pub groups: Option<String>,
 }
 
-/// The answer to [`AccessCheckParameters`].
+/// The response to `GET /v1/access/check`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccessCheck {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// Whether it may, once credentials are required.
+    /// Whether the principal has the permission when credentials are required.
     pub allowed: bool,
-    /// The role that says so.
+    /// The role that provides the permission.
     pub role: Option<String>,
-    /// What of it.
+    /// The role's matching grant.
     pub grant: Option<String>,
-    /// Who has the role: the principal, or `group:NAME`.
+    /// The holder of the role: the principal, or `group:NAME`.
     pub holder: Option<String>,
 }
 
-/// `GET /v1/access/refused`
+/// The response to `GET /v1/access/refused`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RefusedList {
-    /// The latest first.
+    /// The rejected requests, most recent first.
     pub refused: Vec<RefusedRecord>,
 }
 
-/// Something that was refused at this node, or would be if credentials were required.
+/// A request that this node rejected, or would reject if credentials were required.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RefusedRecord {
-    /// Who asked; empty where the credentials were not taken.
+    /// The caller's principal. It is empty if the credentials were invalid.
     pub principal: String,
-    /// From which host.
+    /// The host from which the request came.
     pub from: String,
-    /// The right that it took, or why the credentials were not taken.
+    /// The required permission, or the reason why the credentials were invalid.
     pub what: String,
-    /// Whether it was refused; if not, it would be.
+    /// `true` if the request was rejected, and `false` if it only would have been.
     pub refused: bool,
-    /// How often that was noted.
+    /// The number of recorded occurrences.
     pub count: u64,
-    /// When last, milliseconds since the Unix epoch.
+    /// The time of the last occurrence, in milliseconds since the Unix epoch.
     pub last_ms: u64,
 }
 
-/// `GET /v1/roles`
+/// The response to `GET /v1/roles`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RoleList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// Those that every cluster has first.
+    /// The roles, starting with the built-in ones.
     pub roles: Vec<RoleRecord>,
 }
 
-/// A role.
+/// A role: a named set of grants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RoleRecord {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// Whether every cluster has it, as it is.
+    /// Whether the role is built in, and therefore the same in every cluster.
     pub built_in: bool,
-    /// What it lets its holders do: `send ledger transfer`, `follow ledger.*`.
+    /// The role's grants, such as `send ledger transfer` or `follow ledger.*`.
     pub grants: Vec<String>,
-    /// Principals, and groups as `group:NAME`.
+    /// The role's holders: principals, and groups as `group:NAME`.
     pub holders: Vec<String>,
 }
 
-/// `PUT /v1/roles/{role}`
+/// The request body of `PUT /v1/roles/{role}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RoleRequest {
-    /// What it is to let its holders do.
+    /// The role's grants.
     pub grants: Vec<String>,
 }
 
-/// `GET /v1/tokens`
+/// The response to `GET /v1/tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By principal.
+    /// The tokens, ordered by principal.
     pub tokens: Vec<TokenRecord>,
 }
 
-/// A token, as far as the cluster knows it.
+/// The metadata of a token. The cluster does not store the token itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenRecord {
-    /// By which it is named: no part of the token itself.
+    /// The token's id, which is not part of its secret.
     pub id: String,
-    /// Whose it is.
+    /// The principal that the token authenticates.
     pub principal: String,
-    /// When it was made, milliseconds since the Unix epoch.
+    /// The creation time, in milliseconds since the Unix epoch.
     pub made_ms: u64,
-    /// From when on it is not taken.
+    /// The expiry time, in milliseconds since the Unix epoch.
     pub expires_at_ms: Option<u64>,
 }
 
-/// `POST /v1/tokens`
+/// The request body of `POST /v1/tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
-    /// Whose it is to be.
+    /// The principal that the token will authenticate.
     pub principal: String,
-    /// Roles that the principal gets with it, beside those that it has.
+    /// Roles to grant to the principal, in addition to those that it already has.
     #[serde(default)]
     pub roles: Vec<String>,
-    /// From when on it is not taken, milliseconds since the Unix epoch; left out: it never expires.
+    /// The expiry time, in milliseconds since the Unix epoch. If omitted, the token never expires.
     #[serde(default)]
     pub expires_at_ms: Option<u64>,
 }
 
-/// The answer to [`TokenRequest`].
+/// The response to `POST /v1/tokens`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenMade {
-    /// The entry from which on it is taken.
+    /// The log index from which the token is valid.
     pub index: u64,
-    /// The token. Nobody can show it again.
+    /// The token. It cannot be retrieved again.
     pub token: String,
-    /// By which it is named.
+    /// The token's id.
     pub id: String,
 }
 
-/// It never reaches a log by accident.
+/// Omits the token, so that it cannot be logged by accident.
 impl std::fmt::Debug for TokenMade {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter

@@ -4,23 +4,24 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConversionRecord, IndexSpec, Manifest, MoveSpec};
 
-/// Where a version's code is: `{"module":"<sha256>"}` or `{"native":true}`.
+/// The source of a version's code: `{"module":"<sha256>"}` or `{"native":true}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "CodeSourceJson", try_from = "CodeSourceJson")]
 pub enum CodeSource {
     /// A WASM module.
     Module {
-        /// Its SHA-256, 64 hexadecimal digits.
+        /// The module's SHA-256 digest, as 64 hexadecimal digits.
         digest: String,
-        /// The meter it runs under; absent in a request, where the server chooses.
+        /// The version of the fuel meter under which the module runs. It is absent in requests, because the server
+        /// chooses it.
         meter: Option<u16>,
     },
-    /// Linked into the binary.
+    /// A native application, which is linked into the server binary.
     Native,
 }
 
 impl CodeSource {
-    /// A module by its digest.
+    /// Returns the source for the module with the given digest.
     #[must_use]
     pub fn module(digest: impl Into<String>) -> Self {
         CodeSource::Module {
@@ -78,25 +79,28 @@ impl TryFrom<CodeSourceJson> for CodeSource {
     }
 }
 
-/// One version of an application whose code is kept.
+/// One retained version of an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct VersionInfo {
-    /// What it takes, keeps and emits.
+    /// The version's manifest, which declares its commands, queries, tables and streams.
     #[serde(deserialize_with = "super::nested::deserialize")]
     pub manifest: Manifest,
-    /// Where its code is.
+    /// The source of the version's code.
     pub code: CodeSource,
-    /// Whether it was let go: it has answered, and nothing can call its code any more.
+    /// Whether the version is retired: it was once active, and its code can no longer be called.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub let_go: bool,
-    /// The indexes of its tables, by table. They do not stand in the manifest here: clients of 0.1.0 would not read it.
+    /// The secondary indexes, by table. They are reported outside the manifest because 0.1.0 clients could not parse it
+    /// otherwise.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub indexes: BTreeMap<String, Vec<IndexSpec>>,
-    /// What its tables have from those of the version before, each with its programs. Beside the manifest for the same reason.
+    /// The moves from the previous version's tables, each with its programs. They are reported outside the manifest for
+    /// compatibility with 0.1.0 clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveSpec>,
-    /// What its code reads of itself. Beside the manifest for the same reason.
+    /// The configuration that the version's code can read. It is reported outside the manifest for compatibility with
+    /// 0.1.0 clients.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[serde(deserialize_with = "super::nested::deserialize_object")]
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
@@ -104,7 +108,7 @@ pub struct VersionInfo {
 }
 
 impl VersionInfo {
-    /// The manifest as it was planned, with the indexes in its tables and the moves between them.
+    /// Returns the manifest as it was planned, including its indexes, moves and configuration.
     #[must_use]
     pub fn planned(&self) -> Manifest {
         let mut manifest = self.manifest.clone();
@@ -118,194 +122,195 @@ impl VersionInfo {
     }
 }
 
-/// From which entry on a version answered.
+/// The activation of an application version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct VersionSwitch {
-    /// The switch entry; the version answered from the next one on.
+    /// The index of the switch entry. The version is active from the next entry on.
     pub index: u64,
-    /// The version.
+    /// The version number.
     pub version: u32,
 }
 
-/// `GET /v1/apps/{app}`.
+/// The response to `GET /v1/apps/{app}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationInfo {
-    /// Its name.
+    /// The application's name.
     pub name: String,
-    /// The version that answers now; none before the first switch.
+    /// The active version. It is null before the first switch.
     pub in_force: Option<u32>,
-    /// Versions whose code is kept, by number.
+    /// The retained versions, ordered by number.
     pub versions: Vec<VersionInfo>,
-    /// The change that is under way.
+    /// The id of the change that is in progress.
     pub change: Option<u64>,
-    /// The change that can still be taken back.
+    /// The id of the change that can still be reverted.
     pub reversible: Option<u64>,
-    /// Which version took over where.
+    /// The versions that have been active, with the indexes of their switches.
     pub history: Vec<VersionSwitch>,
-    /// Since when it is out of service, if it was removed.
+    /// The removal that took the application out of service, if it was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<RemovedAt>,
-    /// How far its rows have come into the newest shapes, where some did not have them.
+    /// The progress of converting rows to the newest shapes, for tables that had rows in older shapes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conversions: Vec<ConversionRecord>,
-    /// Tables of earlier versions that the version in force does not name, and whose rows are kept until they are purged.
+    /// Tables of earlier versions that the active version does not declare. Their rows are retained until they are
+    /// purged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_tables: Vec<String>,
-    /// Indexes of its tables, those of a version to come too.
+    /// The secondary indexes of the application's tables, including those of a pending version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexRecord>,
-    /// Rows that move to tables of a version to come, or have moved and can still go back.
+    /// Moves of rows to the tables of a pending version, and completed moves that can still be reverted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveRecord>,
 }
 
-/// How far the rows of a table have moved to another.
+/// The progress of moving rows from one table to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MoveRecord {
-    /// The change that brings it.
+    /// The id of the change that performs the move.
     pub change: u64,
-    /// The table that they come from.
+    /// The source table.
     pub from: String,
-    /// The table that they move to.
+    /// The target table.
     pub to: String,
-    /// Whether that table is in service, and what is written to it is carried back.
+    /// Whether the target table is in service, and writes to it are propagated back to the source table.
     pub switched: bool,
-    /// Rows that were moved.
+    /// The number of rows that have been moved.
     pub looked: u64,
-    /// Log time at which it was begun, milliseconds since the Unix epoch.
+    /// The log time at which the move began, in milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// Log time at which all rows were there, milliseconds since the Unix epoch.
+    /// The log time at which all rows had been moved, in milliseconds since the Unix epoch.
     pub done_ms: Option<u64>,
-    /// Rows that want a place that another one has.
+    /// The number of rows whose target conflicts with that of another row.
     pub clashes: u64,
-    /// Rows that cannot be moved.
+    /// The number of rows that cannot be moved.
     pub failed: u64,
-    /// Some of both, and what is wrong.
+    /// Examples of conflicting and failed rows, with their errors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<String>,
-    /// Whether it waits for an operator.
+    /// Whether the move is paused until an operator resumes it.
     pub paused: bool,
-    /// Rows a second that are moved, at most.
+    /// The maximum number of rows that are moved per second.
     pub rows_per_second: u64,
 }
 
-/// An index as it is kept, and how far it has all rows.
+/// A secondary index and the progress of building it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct IndexRecord {
-    /// The table.
+    /// The indexed table.
     pub table: String,
-    /// Its name.
+    /// The name of the index.
     pub name: String,
-    /// The change whose version alone has it, if that has not switched yet.
+    /// The id of the change that introduces the index, if that change has not switched yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<u64>,
-    /// Rows that were there before it, and were looked at.
+    /// The number of existing rows that the build has scanned.
     pub looked: u64,
-    /// Log time at which it had all rows, milliseconds since the Unix epoch.
+    /// The log time at which the build completed, in milliseconds since the Unix epoch.
     pub done_ms: Option<u64>,
-    /// Rows whose values another one has too, where none may.
+    /// The number of rows that violate the index's uniqueness constraint.
     pub duplicates: u64,
-    /// Rows that cannot be brought into its shape.
+    /// The number of rows that cannot be converted to the index's shape.
     pub failed: u64,
-    /// Some of both, and what is wrong.
+    /// Examples of duplicate and failed rows, with their errors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<String>,
-    /// Whether the filling waits for an operator.
+    /// Whether the build is paused until an operator resumes it.
     pub paused: bool,
-    /// Rows a second that are looked at, at most.
+    /// The maximum number of rows that are scanned per second.
     pub rows_per_second: u64,
 }
 
-/// Where an application was taken out of service.
+/// The removal of an application from service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RemovedAt {
-    /// By which entry.
+    /// The index of the log entry that removed the application.
     pub index: u64,
-    /// At what log time, milliseconds since the Unix epoch.
+    /// The log time of the removal, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The version that was in force.
+    /// The version that was active at the time.
     pub version: u32,
-    /// Why, for people.
+    /// The human-readable reason for the removal.
     pub reason: String,
 }
 
-/// `POST /v1/apps/{app}/remove`; the body may be left out.
+/// The optional request body of `POST /v1/apps/{app}/remove`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemovalRequest {
-    /// For people: why.
+    /// The human-readable reason for the removal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// The answer to [`RemovalRequest`].
+/// The response to `POST /v1/apps/{app}/remove`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationRemoved {
-    /// Which.
+    /// The application's name.
     pub application: String,
-    /// The entry that removed it.
+    /// The index of the log entry that removed the application.
     pub index: u64,
 }
 
-/// The answer to `POST /v1/apps/{app}/purge`.
+/// The response to `POST /v1/apps/{app}/purge`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationPurged {
-    /// Which.
+    /// The application's name.
     pub application: String,
-    /// The entry.
+    /// The index of the log entry for this purge step.
     pub index: u64,
-    /// Whether nothing of it is left; else ask again.
+    /// Whether the application has been deleted completely. If not, repeat the request.
     pub gone: bool,
 }
 
-/// The answer to `POST /v1/apps/{app}/tables/{table}/purge`.
+/// The response to `POST /v1/apps/{app}/tables/{table}/purge`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TablePurged {
-    /// Of which application.
+    /// The application's name.
     pub application: String,
-    /// Which.
+    /// The table's name.
     pub table: String,
-    /// The entry.
+    /// The index of the log entry for this purge step.
     pub index: u64,
-    /// Whether nothing of it is left; else ask again.
+    /// Whether the table has been deleted completely. If not, repeat the request.
     pub gone: bool,
 }
 
-/// `GET /v1/apps/{app}/usage`.
+/// The response to `GET /v1/apps/{app}/usage`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UsageList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// Which application.
+    /// The application's name.
     pub application: String,
-    /// By command and version.
+    /// The usage of each command, ordered by name and version.
     pub commands: Vec<CommandUsage>,
-    /// Who reads its events, by stream and consumer.
+    /// The consumers of the application's events, ordered by stream and name.
     #[serde(default)]
     pub consumers: Vec<ConsumerUsage>,
 }
 
-/// How often clients have sent a command in one version of its payload.
+/// The usage of one payload version of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CommandUsage {
     /// The command's name.
     pub command: String,
-    /// The version of its payload.
+    /// The version of the command's payload.
     pub version: u16,
-    /// How many were run, refused and failed ones too.
+    /// The number of commands that were run, including refused and failed ones.
     pub count: u64,
-    /// Log time of the last, milliseconds since the Unix epoch.
+    /// The log time of the last such command, in milliseconds since the Unix epoch.
     pub last_ms: u64,
 }
 
@@ -313,35 +318,35 @@ pub struct CommandUsage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsumerUsage {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
     /// The consumer's name.
     pub name: String,
-    /// The version of events that it gets: the one that it is pinned to, or the one that is emitted.
+    /// The event version that the consumer receives: its pinned version, or else the emitted version.
     pub event_version: u16,
-    /// Whether it is pinned to that.
+    /// Whether the consumer is pinned to that version.
     pub pinned: bool,
-    /// Log time of its last commit, milliseconds since the Unix epoch.
+    /// The log time of the consumer's last commit, in milliseconds since the Unix epoch.
     pub last_ms: u64,
 }
 
-/// `GET /v1/apps`.
+/// The response to `GET /v1/apps`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By name.
+    /// The applications, ordered by name.
     pub apps: Vec<ApplicationInfo>,
 }
 
-/// `PUT /v1/modules/{sha256}`.
+/// The response to `PUT /v1/modules/{sha256}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ModuleStored {
-    /// The module's SHA-256.
+    /// The module's SHA-256 digest.
     pub module: String,
-    /// Its bytes.
+    /// The module's size in bytes.
     pub bytes: u64,
 }
 

@@ -5,20 +5,20 @@ use serde_json::value::RawValue;
 use super::content;
 use crate::wire::Code;
 
-/// The media type of a batch and of its answers: one JSON object on each line.
+/// The media type of a batch request and its response: one JSON object per line.
 pub const BATCH_MEDIA_TYPE: &str = "application/x-ndjson";
 
-/// One line of `POST /v1/apps/{app}/commands`.
+/// One line of the request body of `POST /v1/apps/{app}/commands`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BatchCommand {
     /// The command's name.
     pub command: String,
-    /// Version of the command's payload.
+    /// The version of the command's payload.
     #[serde(default = "first", skip_serializing_if = "is_first")]
     pub version: u16,
-    /// The payload, any JSON.
+    /// The payload, which can be any JSON value.
     #[cfg_attr(feature = "openapi", schema(value_type = serde_json::Value))]
     pub payload: Box<RawValue>,
 }
@@ -31,36 +31,36 @@ fn is_first(version: &u16) -> bool {
     *version == first()
 }
 
-/// What came of one command of a batch.
+/// The outcome of one command in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BatchOutcome {
-    /// Done.
+    /// The command was applied.
     Applied,
-    /// The application declined it; nothing was changed.
+    /// The application refused the command. Nothing was changed.
     Refused,
-    /// It could not be run, or was not tried; nothing was changed by it. `code` says why.
+    /// The command failed or was not attempted, and changed nothing. `code` gives the reason.
     Failed,
-    /// It may have been applied, or may still be. `code` says why that is not known.
+    /// The command may have been applied, or may still be. `code` gives the reason why the outcome is unknown.
     Unknown,
 }
 
-/// One line of the answer to a batch: the outcome of the command on the same line of the request.
+/// One line of the response to a batch: the outcome of the command on the same line of the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "BatchAnswerJson", try_from = "BatchAnswerJson")]
 pub struct BatchAnswer {
-    /// The command's line in the request, from 1.
+    /// The command's line number in the request, starting at 1.
     pub line: u64,
-    /// What came of it.
+    /// The outcome of the command.
     pub outcome: BatchOutcome,
-    /// The entry in which it was applied, refused or failed, if it came that far.
+    /// The index of the log entry in which the command was applied, was refused or failed, if it reached the log.
     pub index: Option<u64>,
-    /// The application's reply, or why it declined.
+    /// The application's reply, or its reason for refusing the command.
     pub reply: Bytes,
-    /// Why it failed, or why its outcome is unknown.
+    /// The error code, if the command failed or its outcome is unknown.
     pub code: Option<Code>,
-    /// The same for people.
+    /// A human-readable description of the error.
     pub detail: String,
 }
 
@@ -68,14 +68,14 @@ pub struct BatchAnswer {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = BatchAnswer))]
 struct BatchAnswerJson {
-    /// The command's line in the request, from 1.
+    /// The command's line number in the request, starting at 1.
     line: u64,
-    /// What came of it.
+    /// The outcome of the command.
     outcome: BatchOutcome,
-    /// The entry in which it was applied, refused or failed, if it came that far.
+    /// The index of the log entry in which the command was applied, was refused or failed, if it reached the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     index: Option<u64>,
-    /// The application's reply, or why it declined, when it is JSON.
+    /// The application's reply or its reason for refusing the command, if that is JSON.
     #[serde(
         default,
         deserialize_with = "content::present",
@@ -83,13 +83,13 @@ struct BatchAnswerJson {
     )]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<serde_json::Value>))]
     reply: Option<Box<RawValue>>,
-    /// The same when it is not.
+    /// The reply in base64, if it is not JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reply_base64: Option<String>,
-    /// Why it failed, or why its outcome is unknown.
+    /// The error code, if the command failed or its outcome is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     code: Option<Code>,
-    /// The same for people.
+    /// A human-readable description of the error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     detail: String,
 }

@@ -1,15 +1,16 @@
 use serde::{Deserialize, Serialize};
 
-/// A reference to a value of any bytes that the cluster has taken, for a command to name: the answer to `POST /v1/apps/{app}/blobs`.
+/// The response to `POST /v1/apps/{app}/blobs`: a reference to a stored binary value, which a command can include in
+/// its payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Blob {
-    /// What it is, as whoever sent it has said.
+    /// The media type that the uploader specified.
     pub media: String,
-    /// How long it is.
+    /// The blob's size in bytes.
     pub bytes: u64,
-    /// What its pieces are found by.
+    /// The upload id, which identifies the blob's chunks.
     pub upload: String,
-    /// How many there are.
+    /// The number of chunks.
     pub pieces: u32,
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{CodeSource, Manifest, RehearsalRecord, RehearsalRequest, VerifiedRecord};
 
-/// What a change changes.
+/// The subject of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -15,27 +15,27 @@ pub enum ChangeKind {
     Application,
 }
 
-/// Where a change stands.
+/// The stage of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
-    /// Accepted; nodes make themselves ready.
+    /// The change is accepted, and the nodes are preparing for it.
     Preparing,
-    /// Every voter is ready; the switch can come.
+    /// Every voter is ready, so the switch can occur.
     Ready,
-    /// The new version answers; there is a way back.
+    /// The new version is active, and the change can still be reverted.
     Switched,
-    /// Done for good.
+    /// The change is permanent.
     Finalized,
-    /// Given up before the switch.
+    /// The change was cancelled before the switch.
     Aborted,
-    /// Taken back after the switch.
+    /// The change was rolled back after the switch.
     Reverted,
 }
 
 impl Stage {
-    /// Whether nothing more will happen.
+    /// Returns whether the stage is terminal.
     #[must_use]
     pub fn is_final(self) -> bool {
         match self {
@@ -44,7 +44,7 @@ impl Stage {
         }
     }
 
-    /// The name in the API.
+    /// Returns the stage's name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -57,7 +57,7 @@ impl Stage {
         }
     }
 
-    /// The stage of that name.
+    /// Returns the stage with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Stage> {
         match name {
@@ -78,47 +78,51 @@ impl fmt::Display for Stage {
     }
 }
 
-/// `POST /v1/changes`.
+/// The request body of `POST /v1/changes`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PlanRequest {
-    /// What the version is.
+    /// The manifest of the new version.
     pub manifest: Manifest,
-    /// Where its code is.
+    /// The source of the new version's code.
     pub code: CodeSource,
-    /// Finalize by itself once switched.
+    /// Whether to finalize the change automatically after the switch.
     #[serde(default)]
     pub finalize: bool,
-    /// Milliseconds of log time after the switch within which it must be confirmed or finalized, or it is taken back.
+    /// The time after the switch, in milliseconds of log time, within which the change must be confirmed or finalized.
+    /// Otherwise it is reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_within_ms: Option<u64>,
-    /// Whether it is taken back at the first command on which the new version traps and the old one does not. Left out:
-    /// it is, unless it finalizes by itself.
+    /// Whether to revert the change at the first command on which the new version traps and the old one does not. The
+    /// default is `true` unless `finalize` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_on_trap: Option<bool>,
-    /// So many commands may the new version refuse that the old one would have applied; it is taken back at the next one.
+    /// The number of commands that the new version may refuse although the old version would have applied them. One
+    /// more reverts the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusals_max: Option<u64>,
-    /// It may drop commands that clients may still send; why, for the change's history.
+    /// Allows the new version to drop commands that clients may still send. The value is the reason, which is recorded
+    /// in the change's history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_breaking: Option<String>,
-    /// The new version is tried on the real commands before the switch, and must do well.
+    /// Requires a successful rehearsal of the new version on live commands before the switch.
     #[serde(default, deserialize_with = "by_name", skip_serializing_if = "Option::is_none")]
     pub rehearse: Option<RehearsalRequest>,
-    /// Every stored row is brought into the new shape and back before the switch, and must come through.
+    /// Whether to verify before the switch that every stored row can be converted to the new shape and back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub verify_data: bool,
 }
 
-/// Serde would also take an array, whose values fill the fields by their position.
+/// Deserializes the request from an object only. By default, serde also accepts an array and fills the fields by
+/// position.
 fn by_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<RehearsalRequest>, D::Error> {
     let fields = Option::<json::Object>::deserialize(deserializer)?;
     let request = fields.map(|json::Object(fields)| serde_json::from_value(Value::Object(fields)));
     request.transpose().map_err(serde::de::Error::custom)
 }
 
-/// The answer to [`PlanRequest`].
+/// The response to a request that plans a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Planned {
@@ -126,36 +130,36 @@ pub struct Planned {
     pub change: u64,
 }
 
-/// `POST /v1/changes/{id}/approve|revert|finalize|confirm|abort`; the body may be left out.
+/// The optional request body of `POST /v1/changes/{id}/approve|revert|finalize|confirm|abort`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StepRequest {
-    /// For people: who or what asked.
+    /// A human-readable reason, such as who or what requested the step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// `POST /v1/changes/{id}/without`
+/// The request body of `POST /v1/changes/{id}/without`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct WithoutRequest {
-    /// Names of voters that are down.
+    /// The names of the voters that are down.
     pub nodes: Vec<String>,
 }
 
-/// The answer to [`StepRequest`].
+/// The response to a request that advances, reverts or aborts a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StepTaken {
     /// The change's id.
     pub change: u64,
-    /// The entry of the step.
+    /// The index of the step's log entry.
     pub index: u64,
 }
 
-/// What a node found when it made itself ready.
+/// The result of one node's preparation for a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeReadiness {
@@ -163,167 +167,169 @@ pub struct NodeReadiness {
     pub node: u64,
     /// The node's name.
     pub name: String,
-    /// Whether it can run the new version.
+    /// Whether the node can run the new version.
     pub ready: bool,
-    /// Digest of what it will run, if ready.
+    /// The digest of the instrumented code that the node will run, if it is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instrumented: Option<String>,
-    /// Why it cannot, if not.
+    /// The reason why the node cannot run the new version, if it is not ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Something that a change waits for.
+/// A condition that prevents the next step of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Blocker {
-    /// On which node, if on one.
+    /// The id of the node concerned, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
-    /// That node's name.
+    /// The name of that node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Log time since which it waits, milliseconds since the Unix epoch.
+    /// The log time since which the change has been waiting, in milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// What it waits for, for programs; empty from a node of the first release.
+    /// The machine-readable kind of blocker. It is empty in responses from a node of the first release.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
-    /// What it waits for and what to do about it.
+    /// A human-readable description of the blocker and how to resolve it.
     pub what: String,
 }
 
-/// One thing that happened to a change.
+/// One event in the history of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChangeEvent {
-    /// At which entry.
+    /// The log index of the event.
     pub index: u64,
-    /// At what log time, milliseconds since the Unix epoch.
+    /// The log time of the event, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// What happened, for programs; empty from a node of the first release, and `told` of what happened at level 1.
+    /// The machine-readable kind of event. It is empty in responses from a node of the first release, and `told` for
+    /// events that occurred at level 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub code: String,
-    /// For people.
+    /// A human-readable description of the event.
     pub what: String,
 }
 
-/// Where a change was taken back by itself, and why.
+/// The position and cause of an automatic revert.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RevertedAt {
-    /// The entry.
+    /// The index of the log entry at which the change was reverted.
     pub index: u64,
-    /// The command of it, counted from 0, that was the first to be answered by the old version again.
+    /// The position in that entry, counted from 0, of the first command that the old version handled again.
     pub command: u64,
-    /// Why; none where the change was planned by a binary that did not have it kept.
+    /// The cause. It is absent if the change was planned by a binary that did not record causes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RevertCause>,
 }
 
-/// Why a change was taken back by itself.
+/// The cause of an automatic revert.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RevertCause {
-    /// The code of the failure to which only the new version came (`application_trapped`, `migration_failed` and so on);
-    /// `refusals` where it refused too many commands, `unconfirmed` where nobody confirmed it in time.
+    /// The code of the failure that only the new version had, such as `application_trapped` or `migration_failed`. It
+    /// is `refusals` if the new version refused too many commands, and `unconfirmed` if the change was not confirmed in
+    /// time.
     pub code: String,
-    /// The name of the command on which it went back; none where it was time alone.
+    /// The name of the command that triggered the revert. It is absent if the deadline did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// What the new version said there, or how much time there was.
+    /// The new version's message for that command, or the time that was allowed for confirmation.
     pub detail: String,
 }
 
-/// `GET /v1/changes/{id}`, and each record of `GET /v1/changes/{id}/watch`.
+/// The response to `GET /v1/changes/{id}`, and each record of `GET /v1/changes/{id}/watch`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChangeRecord {
-    /// Its id: the index of the entry that planned it.
+    /// The change's id, which is the index of the log entry that planned it.
     pub id: u64,
-    /// What it changes.
+    /// The subject of the change.
     #[serde(default)]
     pub kind: ChangeKind,
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// The version in force when it was planned; none for an installation.
+    /// The version that was active when the change was planned. It is null for an installation.
     pub from: Option<u32>,
-    /// The version to come.
+    /// The new version.
     pub to: u32,
-    /// Where it stands.
+    /// The current stage.
     pub stage: Stage,
-    /// Whether it finalizes by itself once switched.
+    /// Whether the change is finalized automatically after the switch.
     pub finalize: bool,
-    /// The switch entry; the new version answered from the next one on.
+    /// The index of the switch entry. The new version is active from the next entry on.
     pub switch_index: Option<u64>,
-    /// Whether it is taken back at the first command on which the new version traps and the old one does not.
+    /// Whether the change is reverted at the first command on which the new version traps and the old one does not.
     #[serde(default)]
     pub reverts_on_trap: bool,
-    /// Commands that the new version refused and the old one would have applied, where that is counted.
+    /// The number of commands that the new version refused and the old version would have applied, if they are counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusals: Option<u64>,
-    /// How many of them there may be: it is taken back at the next one.
+    /// The allowed number of such refusals. One more reverts the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusals_max: Option<u64>,
-    /// Log time at which it is taken back unless it is confirmed, milliseconds since the Unix epoch.
+    /// The log time at which the change is reverted unless it is confirmed, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_by_ms: Option<u64>,
-    /// Where it was taken back by itself.
+    /// The position and cause of the automatic revert, if there was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted: Option<RevertedAt>,
-    /// How its rehearsal comes on, if one was asked for.
+    /// The progress of the rehearsal, if one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<RehearsalRecord>,
-    /// What came of the stored rows, where that was asked for: by node.
+    /// The results of verifying the stored rows on each node, if verification was requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedRecord>,
-    /// What each node that has reported found, by id.
+    /// The readiness of each node that has reported, ordered by node id.
     pub readiness: Vec<NodeReadiness>,
-    /// What it waits for now.
+    /// The conditions that currently block the change.
     pub blockers: Vec<Blocker>,
-    /// What happened, in order.
+    /// The change's events, in order.
     pub history: Vec<ChangeEvent>,
 }
 
-/// What changes of every kind have.
+/// The fields that changes of every kind have in common.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AnyChange {
-    /// Its id: the index of its first entry.
+    /// The change's id, which is the index of its first log entry.
     pub id: u64,
-    /// `application`, `level` or `members`; later releases have more.
+    /// The kind of change: `application`, `level` or `members`. Later releases add more kinds.
     pub kind: String,
-    /// What it changes, for people.
+    /// A human-readable description of what is being changed.
     pub subject: String,
-    /// Where it stands.
+    /// The current stage.
     pub stage: Stage,
-    /// The switch entry; what it brings counts from the next one on.
+    /// The index of the switch entry. The change takes effect from the next entry on.
     pub switch_index: Option<u64>,
-    /// Log time at which it is taken back unless it is confirmed, milliseconds since the Unix epoch.
+    /// The log time at which the change is reverted unless it is confirmed, in milliseconds since the Unix epoch.
     pub confirm_by_ms: Option<u64>,
-    /// What each node that has reported found, by id.
+    /// The readiness of each node that has reported, ordered by node id.
     pub readiness: Vec<NodeReadiness>,
-    /// What it waits for now.
+    /// The conditions that currently block the change.
     pub blockers: Vec<Blocker>,
-    /// What happened, in order.
+    /// The change's events, in order.
     pub history: Vec<ChangeEvent>,
 }
 
-/// `GET /v1/changes/all`.
+/// The response to `GET /v1/changes/all`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AnyChangeList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By id.
+    /// The changes, ordered by id.
     pub changes: Vec<AnyChange>,
 }
 
-/// `GET /v1/changes`.
+/// The response to `GET /v1/changes`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChangeList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By id.
+    /// The changes, ordered by id.
     pub changes: Vec<ChangeRecord>,
 }

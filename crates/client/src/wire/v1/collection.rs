@@ -4,26 +4,27 @@ use serde_json::value::RawValue;
 
 use super::IndexSpec;
 
-/// What a collection of documents keeps and takes: the body of `PUT /v1/collections/{collection}`. What is left out is not asked for.
+/// The rules of a document collection, and the request body of `PUT /v1/collections/{collection}`. An omitted rule is
+/// disabled.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CollectionRules {
-    /// Indexes, by which documents are found and listed.
+    /// The secondary indexes by which documents can be found and listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
-    /// What its documents look like: a JSON Schema without regular expressions.
+    /// The JSON Schema that documents must match. Regular expressions are not supported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "json::field::optional_value")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
     pub schema: Option<Value>,
-    /// So many earlier versions of each document are kept.
+    /// The number of earlier versions to retain for each document.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub versions: Option<u64>,
-    /// Earlier versions are kept for so many milliseconds.
+    /// The retention time of earlier versions, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub versions_for_ms: Option<u64>,
-    /// Documents are deleted so many milliseconds after they were written.
+    /// The time after its last write at which a document is deleted, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expire_after_ms: Option<u64>,
 }
@@ -32,193 +33,196 @@ pub struct CollectionRules {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Collection {
-    /// Its name.
+    /// The collection's name.
     pub name: String,
-    /// What it keeps and takes.
+    /// The collection's rules.
     pub rules: CollectionRules,
 }
 
-/// `GET /v1/collections`.
+/// The response to `GET /v1/collections`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CollectionList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By name.
+    /// The collections, ordered by name.
     pub collections: Vec<Collection>,
 }
 
-/// The answer to [`CollectionRules`].
+/// The response to a request that changes a collection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CollectionChanged {
-    /// The collection.
+    /// The collection's name.
     pub name: String,
-    /// The change of application `documents` that brings it; none: it was so already.
+    /// The id of the change to the `documents` application that applies the request. It is absent if nothing had to
+    /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<u64>,
-    /// Whether that is done. It takes a while to index many documents.
+    /// Whether the change is complete. Indexing many documents can take a while.
     pub done: bool,
 }
 
-/// A document as it lies in its collection.
+/// A stored document with its metadata.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Document {
-    /// Its id.
+    /// The document's id.
     pub id: String,
-    /// How often it was written.
+    /// The version number, which counts the writes to the document.
     pub version: u64,
-    /// What no other state of it has.
+    /// The entity tag, which is unique to this state of the document.
     pub etag: String,
-    /// When it was written, in milliseconds since the Unix epoch.
+    /// The time of the last write, in milliseconds since the Unix epoch.
     pub changed_ms: u64,
-    /// As it was given.
+    /// The document, as it was written.
     #[cfg_attr(feature = "openapi", schema(value_type = Value))]
     pub document: Box<RawValue>,
-    /// What it is instead, if that is no JSON.
+    /// A description of the value, if it is not JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<DocumentValue>,
 }
 
-/// A document that is no JSON.
+/// A description of a document that is not JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DocumentValue {
-    /// Its content type.
+    /// The value's content type.
     pub media: String,
-    /// How long it is.
+    /// The value's size in bytes.
     pub bytes: u64,
 }
 
-/// `GET /v1/collections/{collection}/documents`.
+/// The response to `GET /v1/collections/{collection}/documents`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DocumentList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// In the order asked for.
+    /// The documents, in the requested order.
     pub documents: Vec<Document>,
-    /// Whether there are more beyond the last of these.
+    /// Whether more documents follow this page.
     pub more: bool,
-    /// If there are more: what to give as `cursor` to go on behind the last of these.
+    /// The `cursor` for the next page, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// The query string of `GET /v1/collections/{collection}/documents`. Values are JSON, and what is none is a text.
+/// The query string of `GET /v1/collections/{collection}/documents`. Values are parsed as JSON, and treated as strings
+/// if they are not valid JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct DocumentsParameters {
-    /// The index by which they are found and ordered. Left out: the id.
+    /// The index by which to filter and order the documents. If omitted, the document id is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// Only with these values of the index's first fields: one value, or a list.
+    /// The values that the index's leading fields must equal: a single value, or a list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equals: Option<String>,
-    /// Only texts that begin with this.
+    /// The prefix with which string values must begin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// The first, included.
+    /// The inclusive start of the range.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<String>,
-    /// The last, excluded.
+    /// The exclusive end of the range.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
-    /// At most so many.
+    /// The maximum number of documents to return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub limit: Option<usize>,
-    /// From the end to the start.
+    /// Whether to return the documents in reverse order.
     #[serde(default)]
     pub reverse: bool,
-    /// Where the page before ended: its `next`, with all other parameters as they were.
+    /// The `next` value of the previous page. All other parameters must be unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
-    /// How fresh.
+    /// The consistency of the read.
     #[serde(default)]
     pub consistency: super::Consistency,
 }
 
-/// The query string of a document that is read.
+/// The query string of a request that reads a document.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct DocumentReadParameters {
-    /// An earlier version, if it is kept. Left out: the document as it is.
+    /// The earlier version to read, which must still be retained. If omitted, the current version is returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// How fresh.
+    /// The consistency of the read.
     #[serde(default)]
     pub consistency: super::Consistency,
 }
 
-/// The query string of a document that is written.
+/// The query string of a request that writes a document.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct DocumentParameters {
-    /// When it is to be deleted, in milliseconds since the Unix epoch. Left out: as the collection says.
+    /// The time at which the document is deleted, in milliseconds since the Unix epoch. If omitted, the collection's
+    /// rule applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
 }
 
-/// How a document is written.
+/// The kind of a document write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DocumentHow {
-    /// It must not be there yet.
+    /// Creates the document, which must not exist yet.
     Create,
-    /// Over the one that may be there.
+    /// Creates the document, or replaces the existing one.
     Replace,
-    /// By a merge patch (RFC 7396).
+    /// Applies a JSON merge patch (RFC 7396).
     Merge,
-    /// Away with it.
+    /// Deletes the document.
     Delete,
 }
 
-/// One of the writes of `POST /v1/collections/{collection}/bulk`.
+/// One write in the request body of `POST /v1/collections/{collection}/bulk`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DocumentWrite {
-    /// Its id; left out, a new document gets one.
+    /// The document's id. If omitted, an id is generated for a new document.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// How it is written.
+    /// The kind of write.
     pub how: DocumentHow,
     /// The document, or the patch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Value>))]
     pub document: Option<Box<RawValue>>,
-    /// Only if it is in one of these states (`etag`); `*`: only if it is there.
+    /// The ETags of which the document must match one. `*` requires only that the document exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_match: Option<Vec<String>>,
-    /// When it is to be deleted, in milliseconds since the Unix epoch.
+    /// The time at which the document is deleted, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
 }
 
-/// `POST /v1/collections/{collection}/bulk`.
+/// The request body of `POST /v1/collections/{collection}/bulk`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DocumentWrites {
-    /// All of them are done, or none is.
+    /// The writes, which are applied atomically.
     pub writes: Vec<DocumentWrite>,
 }
 
-/// What came of a write.
+/// The result of a document write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DocumentWritten {
-    /// Its id.
+    /// The document's id.
     pub id: String,
-    /// How often it was written; none: it is deleted.
+    /// The new version number, which counts the writes to the document. It is absent if the document was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// What no other state of it has.
+    /// The entity tag, which is unique to this state of the document.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etag: Option<String>,
-    /// Whether it was not there before.
+    /// Whether the write created the document.
     pub created: bool,
 }

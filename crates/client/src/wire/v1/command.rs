@@ -4,32 +4,32 @@ use serde_json::value::RawValue;
 
 use super::content;
 
-/// Header of a command: the session it belongs to. Goes with [`SEQUENCE_HEADER`].
+/// The header with a command's session id. It is used together with [`SEQUENCE_HEADER`].
 pub const SESSION_HEADER: &str = "seachange-session";
-/// Header of a command: its sequence in the session, from 1. Goes with [`SESSION_HEADER`].
+/// The header with a command's sequence number, which starts at 1. It is used together with [`SESSION_HEADER`].
 pub const SEQUENCE_HEADER: &str = "seachange-sequence";
 
-/// What an application made of a command.
+/// The application's decision on a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CommandOutcome {
-    /// Done.
+    /// The command was applied.
     Applied,
-    /// Declined; nothing was changed.
+    /// The application refused the command. Nothing was changed.
     Refused,
 }
 
-/// `POST /v1/apps/{app}/commands/{command}`: the application's reply. In JSON the reply stands in `reply`, or in
-/// `reply_base64` when it is no JSON, or nowhere when it is empty.
+/// The response to `POST /v1/apps/{app}/commands/{command}`. In JSON, the application's reply is in `reply`, or in
+/// `reply_base64` if it is not JSON. Both are absent if the reply is empty.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "CommandReplyJson", try_from = "CommandReplyJson")]
 pub struct CommandReply {
-    /// The entry in which the command was applied; a repeat gives the first one's.
+    /// The index of the log entry in which the command was applied. A retry returns the original index.
     pub index: u64,
-    /// What the application made of it.
+    /// Whether the application applied or refused the command.
     pub outcome: CommandOutcome,
-    /// The application's reply, or why it declined.
+    /// The application's reply, or its reason for refusing the command.
     pub reply: Bytes,
 }
 
@@ -76,26 +76,27 @@ impl TryFrom<CommandReplyJson> for CommandReply {
     }
 }
 
-/// What an application made of a query.
+/// The application's decision on a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum QueryOutcome {
-    /// Answered.
+    /// The application returned a result.
     Answered,
-    /// Declined.
+    /// The application refused the query.
     Refused,
 }
 
-/// `POST /v1/apps/{app}/queries/{query}`: the application's answer, in `answer` or `answer_base64`.
+/// The response to `POST /v1/apps/{app}/queries/{query}`. In JSON, the result is in `answer`, or in `answer_base64` if
+/// it is not JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "QueryReplyJson", try_from = "QueryReplyJson")]
 pub struct QueryReply {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// What the application made of it.
+    /// Whether the application returned a result or refused the query.
     pub outcome: QueryOutcome,
-    /// The answer, or why it declined.
+    /// The result, or the application's reason for refusing the query.
     pub answer: Bytes,
 }
 
@@ -142,7 +143,7 @@ impl TryFrom<QueryReplyJson> for QueryReply {
     }
 }
 
-/// `POST /v1/sessions`.
+/// The response to `POST /v1/sessions`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SessionOpened {

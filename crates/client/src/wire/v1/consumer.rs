@@ -1,104 +1,107 @@
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/streams/{stream}/consumers/{name}`: where a named consumer of a stream stands.
+/// The position of a named consumer in a stream, and the response to `GET /v1/streams/{stream}/consumers/{name}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsumerRecord {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
     /// The consumer's name.
     pub name: String,
-    /// The event that it reads next.
+    /// The offset of the next event that the consumer reads.
     pub offset: u64,
-    /// The first event that the stream still holds.
+    /// The stream's first retained offset.
     pub start: u64,
     /// The offset that the stream's next event will have.
     pub end: u64,
-    /// Events that are there and that it has not read.
+    /// The number of retained events that the consumer has not read.
     pub lag: u64,
-    /// Events that were removed before it read them.
+    /// The number of events that were trimmed before the consumer read them.
     pub missed: u64,
-    /// Log time of its last commit, milliseconds since the Unix epoch.
+    /// The log time of the consumer's last commit, in milliseconds since the Unix epoch.
     pub committed_ms: u64,
-    /// The version of events that it is pinned to; absent: it gets them as they were emitted.
+    /// The event version to which the consumer is pinned. If absent, the consumer receives events as they were emitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event_version: Option<u16>,
 }
 
-/// `GET /v1/consumers`.
+/// The response to `GET /v1/consumers`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsumerList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By stream and name.
+    /// The consumers, ordered by stream and name.
     pub consumers: Vec<ConsumerRecord>,
 }
 
-/// `PUT /v1/streams/{stream}/consumers/{name}`: where the consumer stands from now on. One that is not known is made.
+/// The request body of `PUT /v1/streams/{stream}/consumers/{name}`, which sets the consumer's position. The consumer is
+/// created if it does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CommitRequest {
-    /// The event that it reads next.
+    /// The offset of the next event that the consumer reads.
     pub offset: u64,
-    /// Where it must stand before, so that two readers under one name notice each other; absent: anywhere.
+    /// The position that the consumer must currently have, which detects two readers that share a name. If omitted, any
+    /// position is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected: Option<u64>,
-    /// Whether it may go back.
+    /// Whether the position may move backward.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reset: bool,
 }
 
-/// The answer to [`CommitRequest`].
+/// The response to `PUT /v1/streams/{stream}/consumers/{name}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsumerCommitted {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
     /// The consumer's name.
     pub name: String,
-    /// The event that it reads next.
+    /// The offset of the next event that the consumer reads.
     pub offset: u64,
-    /// The entry of the commit.
+    /// The index of the commit's log entry.
     pub index: u64,
 }
 
-/// `PUT /v1/streams/{stream}/consumers/{name}/event-version`: in which version the consumer gets events that were emitted in a
-/// later one.
+/// The request body of `PUT /v1/streams/{stream}/consumers/{name}/event-version`, which sets the version to which later
+/// events are downcast for the consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PinRequest {
-    /// The version, from 1; null: as they were emitted. It must stand there: nobody is to be unpinned by a slip.
+    /// The event version, starting at 1, or null to receive events as they were emitted. The field is required, so that
+    /// a consumer is not unpinned by accident.
     #[serde(deserialize_with = "Option::deserialize")]
     #[cfg_attr(feature = "openapi", schema(required = true, minimum = 1))]
     pub event_version: Option<u16>,
 }
 
-/// The answer to [`PinRequest`].
+/// The response to `PUT /v1/streams/{stream}/consumers/{name}/event-version`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsumerPinned {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
     /// The consumer's name.
     pub name: String,
-    /// The version that it is pinned to from now on; null: to none.
+    /// The event version to which the consumer is now pinned, or null if it is not pinned.
     pub event_version: Option<u16>,
-    /// The entry that pinned it.
+    /// The index of the log entry that pinned the consumer.
     pub index: u64,
 }
 
-/// `DELETE /v1/streams/{stream}/consumers/{name}`.
+/// The response to `DELETE /v1/streams/{stream}/consumers/{name}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsumerRemoved {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
     /// The consumer's name.
     pub name: String,
-    /// The entry that removed it.
+    /// The index of the log entry that removed the consumer.
     pub index: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Bytes of applications inside JSON: as JSON when they are JSON, as text when they are a key in UTF-8, else in base64.
+//! Embeds application bytes in JSON. A value that is valid JSON is inlined, a key that is valid UTF-8 becomes a string,
+//! and anything else is encoded in base64.
 
 use std::borrow::Cow;
 
@@ -8,30 +9,30 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-/// Bytes in base64, as fields `x_base64` have them.
+/// Encodes bytes in base64, as the `*_base64` fields require.
 #[must_use]
 pub fn to_base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// The bytes back.
+/// Decodes a base64 string.
 ///
 /// # Errors
-/// What is wrong with the text.
+/// Returns a description of the error if the string is not valid base64.
 pub fn from_base64(text: &str) -> Result<Vec<u8>, String> {
     STANDARD.decode(text).map_err(|error| error.to_string())
 }
 
-/// Field `x` and field `x_base64` of a value; neither is there when it is empty.
+/// The fields `x` and `x_base64` of a value. Both are absent if the value is empty.
 pub(super) type Value = (Option<Box<RawValue>>, Option<String>);
 
-/// Field `key` and field `key_base64`.
+/// The fields `key` and `key_base64`.
 pub(super) type Key = (Option<String>, Option<String>);
 
-/// As [`Value`], of bytes that lie elsewhere.
+/// A borrowed [`Value`].
 pub(super) type ValueView<'a> = (Option<Cow<'a, RawValue>>, Option<String>);
 
-/// As [`Key`], of bytes that lie elsewhere.
+/// A borrowed [`Key`].
 pub(super) type KeyView<'a> = (Option<&'a str>, Option<String>);
 
 pub(super) fn value_of(bytes: &Bytes) -> Value {
@@ -44,7 +45,8 @@ pub(super) fn view_of_value(bytes: &[u8]) -> ValueView<'_> {
         return (None, None);
     }
     let raw = match serde_json::from_slice::<&RawValue>(bytes) {
-        // Between the tokens of JSON a line end means no more than a blank, and NDJSON and SSE keep one record a line.
+        // NDJSON and SSE need one record per line. Replacing line breaks is safe, because they are only whitespace
+        // between JSON tokens.
         Ok(raw) if raw.get().bytes().any(|byte| b"\n\r".contains(&byte)) => {
             RawValue::from_string(raw.get().replace(['\n', '\r'], " ")).map(Cow::Owned)
         }
@@ -94,7 +96,7 @@ fn decode(what: &str, text: &str) -> Result<Bytes, String> {
     }
 }
 
-/// A field that may be absent, and whose `null` is a value like any other.
+/// Deserializes an optional field in which `null` is a value, as opposed to an absent field.
 pub(super) fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::<RawValue>::deserialize(deserializer).map(Some)
 }

@@ -1,31 +1,31 @@
 use serde::{Deserialize, Serialize};
 
-/// How far the rows of one table have come into the newest shape.
+/// The progress of converting a table's rows to the newest shape.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConversionRecord {
-    /// The table.
+    /// The table's name.
     pub table: String,
-    /// The shape that its rows come to have.
+    /// The target shape.
     pub to: u16,
-    /// Rows that were looked at.
+    /// The number of rows examined.
     pub looked: u64,
-    /// Those that were converted: the others had the shape.
+    /// The number of rows converted. Rows that already had the target shape are not counted.
     pub converted: u64,
-    /// Those that could not be, and lie as they did.
+    /// The number of rows that could not be converted. These rows are left unchanged.
     pub failed: u64,
-    /// The key of the last row that was looked at, as text.
+    /// The key of the last row examined, as a string.
     pub reached: String,
-    /// Log time at which it began, milliseconds since the Unix epoch.
+    /// The log time at which the conversion started, in milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// Log time at which all rows were looked at.
+    /// The log time at which the conversion finished examining all rows. Absent until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub done_ms: Option<u64>,
-    /// Whether it waits for an operator.
+    /// Whether the conversion is paused until an operator resumes it.
     pub paused: bool,
-    /// Rows a second, at most.
+    /// The rate limit, in rows per second.
     pub rows_per_second: u64,
-    /// Some of the rows that could not be converted.
+    /// A sample of the rows that could not be converted.
     pub samples: Vec<UnconvertedRow>,
 }
 
@@ -33,48 +33,48 @@ pub struct ConversionRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UnconvertedRow {
-    /// Its key, as text.
+    /// The row's key, as a string.
     pub key: String,
-    /// Why not.
+    /// The reason that the conversion failed.
     pub why: String,
 }
 
-/// `POST /v1/apps/{app}/conversion`
+/// The request body of `POST /v1/apps/{app}/conversion`, which pauses, resumes or throttles row conversion.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ConversionRequest {
-    /// Whether it waits; left out: as before.
+    /// Whether to pause the conversion. If omitted, the setting is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
-    /// Rows a second, at most; left out: as before.
+    /// The rate limit, in rows per second. If omitted, the limit is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows_per_second: Option<u64>,
 }
 
-/// The answer to [`ConversionRequest`].
+/// The response to a [`ConversionRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConversionSteered {
-    /// The entry.
+    /// The index of the log entry that applied the request.
     pub index: u64,
 }
 
-/// What a node found when it brought every stored row into the new shape and back.
+/// The result of a node's trial conversion of every stored row to the new shape and back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct VerifiedRecord {
     /// The node's name.
     pub node: String,
-    /// As of which entry.
+    /// The log index of the state that was verified.
     pub as_of: u64,
-    /// Rows of tables that change their shape.
+    /// The number of rows in tables whose shape changes.
     pub rows: u64,
-    /// Those that did not come through.
+    /// The number of rows that failed the round-trip conversion.
     pub failed: u64,
-    /// Whether an operator has said that this is as it should be.
+    /// Whether an operator has approved this result.
     #[serde(default)]
     pub approved: bool,
-    /// Some of these.
+    /// A sample of the rows that failed.
     pub samples: Vec<UnconvertedRow>,
 }

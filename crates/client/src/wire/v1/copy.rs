@@ -1,28 +1,29 @@
 use serde::{Deserialize, Serialize};
 
-/// What a node has to be replayed elsewhere, all as of the moment when the copy began: the answer to `POST /v1/copies`.
+/// The response to `POST /v1/copies`: the log range and snapshots that can be copied from a node for offline replay.
+/// All values are as of the start of the copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CopyRecord {
-    /// Names the copy in the requests that follow, 16 hexadecimal digits.
+    /// The copy's id for subsequent requests, as 16 hexadecimal digits.
     pub copy: String,
-    /// The cluster, 16 hexadecimal digits.
+    /// The cluster's id, as 16 hexadecimal digits.
     pub cluster: String,
     /// The node's id.
     pub node: u64,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// The first entry that its log holds, or will hold.
+    /// The index of the first entry that the node's log contains, or will contain if the log is empty.
     pub first: u64,
-    /// The last entry that is given: known to be committed, applied here or not yet.
+    /// The index of the last entry in the copy. The entry is committed, but the node may not have applied it yet.
     pub last: u64,
-    /// What the node has applied.
+    /// The index of the last entry that the node has applied.
     pub applied: u64,
-    /// Its digest as of that entry.
+    /// The node's digest at the `applied` index.
     pub digest: String,
-    /// The number of the snapshots' format.
+    /// The version of the snapshot format.
     pub snapshot_format: u32,
-    /// Its snapshots, oldest first.
+    /// The node's snapshots, oldest first.
     pub snapshots: Vec<CopiedSnapshot>,
 }
 
@@ -30,11 +31,11 @@ pub struct CopyRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CopiedSnapshot {
-    /// As of which entry.
+    /// The log index at which the snapshot was taken.
     pub index: u64,
-    /// The digest as of then.
+    /// The digest at that index.
     pub digest: String,
-    /// Bytes of its file. The streams' segments are not part of it.
+    /// The size of the snapshot file in bytes, excluding stream segments.
     pub bytes: u64,
 }
 
@@ -43,6 +44,6 @@ pub struct CopiedSnapshot {
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(default)]
 pub struct EntriesParameters {
-    /// The first entry wanted.
+    /// The index of the first entry to return.
     pub from: u64,
 }

@@ -2,31 +2,31 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What came out of a dry run as a whole.
+/// The overall result of a dry run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Forecast {
-    /// Planned now, it would be taken.
+    /// The plan would be accepted if it were submitted now.
     Ready,
-    /// It would be taken; something in it may not be what is wanted.
+    /// The plan would be accepted, but it may have unintended effects.
     Warnings,
-    /// It would be refused.
+    /// The plan would be rejected.
     Blocked,
 }
 
-/// How one check came out.
+/// The result of one dry-run check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// It holds.
+    /// The condition is met.
     Met,
-    /// It does not hold yet: see to it before you plan.
+    /// The condition is not met yet. Resolve it before you submit the plan.
     Pending,
-    /// Nothing is refused for it, but it may not be what is wanted.
+    /// The check does not block the plan, but it found something that may be unintended.
     Warning,
-    /// The plan would be refused for it.
+    /// The check failed, so the plan would be rejected.
     Refused,
 }
 
@@ -41,15 +41,15 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Something that must hold, or that whoever plans should know.
+/// A precondition or advisory check that a dry run evaluated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Check {
-    /// What it is, for programs.
+    /// The machine-readable name of the check.
     pub name: String,
-    /// How it came out.
+    /// The result of the check.
     pub verdict: Verdict,
-    /// For people: what holds, or what does not and what to do about it.
+    /// A human-readable description of the result and, if the check did not pass, of how to fix it.
     pub what: String,
 }
 
@@ -57,36 +57,36 @@ pub struct Check {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StepAhead {
-    /// What it is, for programs.
+    /// The machine-readable name of the step.
     pub name: String,
-    /// What happens in it.
+    /// A description of the step.
     pub what: String,
-    /// What would undo it.
+    /// A description of how to undo the step.
     pub undo: String,
 }
 
-/// `POST /v1/changes/dry-run`: what a plan would come to.
+/// The response to `POST /v1/changes/dry-run`: the predicted outcome of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DryRun {
-    /// As of which index.
+    /// The log index at which the plan was evaluated.
     pub index: u64,
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// The version in force; none: it would be installed.
+    /// The active version, or null if the plan would install the application.
     pub from: Option<u32>,
-    /// The version to come.
+    /// The target version.
     pub to: u32,
-    /// What comes out of all checks.
+    /// The overall result of the checks.
     pub forecast: Forecast,
-    /// What was looked at, in that order.
+    /// The checks, in the order in which they ran.
     pub checks: Vec<Check>,
-    /// What would happen, in order.
+    /// The steps that the change would take, in order.
     pub steps: Vec<StepAhead>,
 }
 
 impl DryRun {
-    /// Adds what was found elsewhere, and judges anew.
+    /// Appends a check and recomputes the forecast.
     pub fn add(&mut self, check: Check) {
         self.checks.push(check);
         self.forecast = Forecast::of(&self.checks);
@@ -94,7 +94,7 @@ impl DryRun {
 }
 
 impl Forecast {
-    /// What comes out of all checks. What is pending is up to whoever plans, and in nobody's way.
+    /// Returns the overall result of `checks`. Pending checks are advisory and do not affect the result.
     #[must_use]
     pub fn of(checks: &[Check]) -> Forecast {
         let any = |verdict| checks.iter().any(|check| check.verdict == verdict);

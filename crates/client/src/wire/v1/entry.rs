@@ -1,49 +1,50 @@
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/entries/{entry}/skip`; the body may be left out.
+/// The optional request body of `POST /v1/entries/{entry}/skip`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SkipRequest {
-    /// For people: why.
+    /// A human-readable reason for skipping the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// The answer to [`SkipRequest`].
+/// The response to a [`SkipRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SkipDecided {
-    /// Which entry is skipped.
+    /// The index of the skipped entry.
     pub entry: u64,
-    /// The entry that decides it.
+    /// The index of the entry that records the decision to skip.
     pub index: u64,
 }
 
-/// `GET /v1/entries/skipped`.
+/// The response to `GET /v1/entries/skipped`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SkippedList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// In the order of the log.
+    /// The skipped entries, in log order.
     pub entries: Vec<SkippedEntry>,
 }
 
-/// An entry that was passed by, because the program failed at it.
+/// A log entry that was skipped because the server failed while applying it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SkippedEntry {
-    /// Which.
+    /// The index of the skipped entry.
     pub entry: u64,
-    /// The entry that decided it.
+    /// The index of the entry that records the decision to skip.
     pub decided_by: u64,
-    /// Log time of the entry, milliseconds since the Unix epoch.
+    /// The log time of the entry, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// How many commands it held, each answered with `entry_skipped`; none: an entry of another kind.
+    /// The number of commands in the entry, each of which failed with `entry_skipped`. Null if the entry was not a
+    /// batch of commands.
     pub commands: Option<u64>,
     /// SHA-256 of the entry's bytes.
     pub digest: String,
-    /// Why.
+    /// The reason that the entry was skipped.
     pub reason: String,
 }

@@ -2,38 +2,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::Code;
 
-/// `GET /v1/errors/{code}`: what a code means, and what to do about it.
+/// The response to `GET /v1/errors/{code}`: the meaning of an error code and the recommended action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ErrorInfo {
-    /// What programs go by.
+    /// The stable, machine-readable error code.
     pub code: Code,
-    /// The same in the framed client protocol.
+    /// The code's number in the binary client protocol.
     pub number: u16,
-    /// The HTTP status of an answer with this code.
+    /// The HTTP status of a response with this code.
     pub status: u16,
     /// The `type` of a problem with this code.
     #[serde(rename = "type")]
     pub kind: String,
-    /// A short text for people.
+    /// A short human-readable summary.
     pub title: String,
-    /// What has happened.
+    /// An explanation of the error.
     pub meaning: String,
-    /// What to do about it.
+    /// The recommended action.
     pub advice: String,
-    /// What a program may do by itself: `no` (the same request gives the same answer), `elsewhere` (repeat at another
-    /// node, nothing was done), `later` (repeat after a pause, nothing was done) or `same_claim` (repeat only what reads,
-    /// or carries the same session and sequence).
+    /// The rule for automatic retries: `no` (a retry gives the same result), `elsewhere` (the request had no effect;
+    /// retry on another node), `later` (the request had no effect; retry after a delay) or `same_claim` (retry only
+    /// reads, and writes that carry the same session and sequence number).
     pub retry: String,
-    /// Whether the request may have taken effect all the same.
+    /// Whether the request may have taken effect despite the error.
     pub outcome_unknown: bool,
 }
 
-/// `GET /v1/errors`: every code there is.
+/// The response to `GET /v1/errors`: all error codes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ErrorList {
-    /// By number.
+    /// The errors, ordered by number.
     pub errors: Vec<ErrorInfo>,
 }
 
@@ -57,7 +57,7 @@ impl From<Code> for ErrorInfo {
 mod tests {
     use super::*;
 
-    /// The page for people is this table: `UPDATE_EXPECT=1` writes it anew.
+    /// `docs/reference/errors.md` is generated from the error table. Run with `UPDATE_EXPECT=1` to regenerate it.
     #[test]
     fn the_page_of_errors_shows_the_table() {
         let mut page = String::from(PAGE_HEAD);

@@ -10,39 +10,40 @@ use super::content;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct EventsParameters {
-    /// First offset; absent: the first event that the stream holds.
+    /// The offset to start from. Defaults to the oldest retained event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// Go on where this consumer stands, unless `from` says where. Reading moves it nowhere: that is what a commit does.
+    /// Start from this consumer's committed position, unless `from` is given. Reading does not advance the position;
+    /// only a commit does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// At most so many events; a browser that connects again by itself gets what is left of them.
+    /// The maximum number of events to return. A browser that reconnects automatically receives only the remainder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
-    /// Go on with new events as they come.
+    /// Keep the response open and send new events as they are appended.
     #[serde(default)]
     pub follow: bool,
-    /// Events that were emitted in a later version are brought down into this one, as the application's manifest says how.
-    /// Absent: into the version that the consumer is pinned to, else none is.
+    /// Downcast newer events to this version, using the programs in the application's manifest. Defaults to the version
+    /// that the consumer is pinned to; without a pin, events are not converted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub event_version: Option<u16>,
 }
 
-/// An event: one line of NDJSON, or the data of one server-sent event. The key stands in `key` (or `key_base64`, or
-/// nowhere if there is none), the value in `value` (or `value_base64`).
+/// An event, sent as one line of NDJSON or as the data of one server-sent event. In JSON, the optional key is in `key`
+/// or `key_base64`, and the value is in `value` or `value_base64`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "EventJson")]
 pub struct EventRecord {
-    /// Its dense position in the stream.
+    /// The event's position in the stream. Offsets have no gaps.
     pub offset: u64,
-    /// The time of its entry, milliseconds since the Unix epoch.
+    /// The log time of the entry that emitted the event, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Its key, if the application gave one.
+    /// The event's key, if the application set one.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The event's value.
     pub value: Bytes,
-    /// The version of its value; in JSON it is left out where it is 1.
+    /// The version of the value. JSON omits this field if it is 1.
     pub version: u16,
 }
 
@@ -69,7 +70,7 @@ fn first() -> u16 {
     1
 }
 
-/// What is written of an event, by nodes for each of its readers: nothing of it is copied that need not be.
+/// The serialized form of an event. It borrows data where possible, because nodes serialize each event once per reader.
 #[derive(Serialize)]
 struct EventView<'a> {
     offset: u64,

@@ -37,7 +37,7 @@ impl ExtendedManifest {
     /// Parses `manifest.toml`.
     ///
     /// # Errors
-    /// The text is not a valid manifest.
+    /// Returns an error if `text` is not a valid manifest.
     pub fn from_toml(text: &str) -> Result<ExtendedManifest, ManifestError> {
         let invalid = |error: toml::de::Error| ManifestError(error.to_string());
         let mut table: toml::Table = toml::from_str(text).map_err(invalid)?;

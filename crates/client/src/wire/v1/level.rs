@@ -2,87 +2,90 @@ use serde::{Deserialize, Serialize};
 
 use super::Blocker;
 
-/// `GET /v1/level`
+/// The response to `GET /v1/level`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LevelInfo {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// The level that is switched on.
+    /// The cluster's current level.
     pub level: u16,
-    /// What is wrong in the cluster until its level is raised.
+    /// Known defects that affect the cluster until its level is raised.
     #[serde(default)]
     pub faults: Vec<String>,
-    /// The level that can come next; none where no member knows a higher one.
+    /// The next level, or null if no member supports a higher one.
     #[serde(default)]
     pub next: Option<LevelAhead>,
-    /// Whether it is held: it does not rise by itself, and cannot be raised.
+    /// Whether the level is on hold. A held level is not raised automatically and cannot be raised manually.
     #[serde(default)]
     pub held: bool,
-    /// What each node knows.
+    /// The highest level that each node supports.
     pub nodes: Vec<LevelKnown>,
-    /// When it was raised, as far as that is kept.
+    /// The retained history of level increases.
     #[serde(default)]
     pub raised: Vec<LevelRaised>,
 }
 
-/// A level that can come.
+/// A level that the cluster can be raised to next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LevelAhead {
-    /// The level.
+    /// The level's number.
     pub level: u16,
-    /// What it waits for; empty: it can be raised, and rises by itself ten minutes after the last member came to know it.
+    /// The conditions that block the increase. If the list is empty, the level can be raised now, and is raised
+    /// automatically ten minutes after the last member starts to support it.
     pub blockers: Vec<Blocker>,
 }
 
-/// What a node knows.
+/// The highest level that a node supports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LevelKnown {
-    /// The node.
+    /// The node's id.
     pub node: u64,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its binary's version.
+    /// The version of the node's binary.
     pub binary: String,
-    /// The highest level that the binary knows.
+    /// The highest level that the binary supports.
     pub knows: u16,
 }
 
-/// A level that was switched on.
+/// A past increase of the cluster's level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LevelRaised {
-    /// By which entry.
+    /// The index of the log entry that raised the level.
     pub index: u64,
-    /// At what log time, in milliseconds since the Unix epoch.
+    /// The log time of that entry, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The level before.
+    /// The previous level.
     pub from: u16,
-    /// The level since.
+    /// The new level.
     pub to: u16,
 }
 
-/// `POST /v1/level/raise`
+/// The request body of `POST /v1/level/raise`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RaiseRequest {
-    /// Names of members that will not come back with the binary that they had. They must not be needed for a majority.
+    /// The names of members not to wait for, because they will not restart with their old binary. The remaining members
+    /// must form a quorum.
     #[serde(default)]
     pub without: Vec<String>,
-    /// Only say whether it may be raised.
+    /// Only check whether the level can be raised.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// The answer to `POST /v1/level/raise`, `/hold` and `/release`.
+/// The response to `POST /v1/level/raise`, `/hold` and `/release`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LevelDecided {
-    /// The entry that decided it; of a dry run, the last one that was looked at.
+    /// The index of the log entry that applied the request. For a dry run, the index at which the request was
+    /// evaluated.
     pub index: u64,
-    /// The level from then on, or that it would have.
+    /// The resulting level. For a dry run, the level that would result.
     pub level: u16,
 }

@@ -2,13 +2,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a manifest could not be read.
+/// An error that occurred while parsing a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the manifest cannot be read: {0}")]
 pub struct ManifestError(pub(super) String);
 
-/// What a version of an application accepts, keeps and emits: `manifest.toml`, and `manifest` in a plan. A field that
-/// is not known is refused: a misspelt one would otherwise be left out in silence.
+/// The declaration of an application version and its commands, queries, tables and streams. It is the content of
+/// `manifest.toml`, and the `manifest` field of a plan. Unknown fields are rejected, so that a typo is not silently
+/// ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -16,94 +17,97 @@ pub struct Manifest {
     /// The application's name.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub application: String,
-    /// The version's number, from 1.
+    /// The version number, starting at 1.
     #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub version: u32,
-    /// One line for people.
+    /// A one-line, human-readable description.
     #[serde(default)]
     pub about: String,
-    /// Path of the module, relative to the manifest. For the command line only: servers ignore it.
+    /// The path of the module, relative to the manifest. Only the CLI uses this field; servers ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub module: Option<String>,
-    /// Commands that it takes.
+    /// The commands that this version accepts.
     #[serde(default)]
     pub commands: Vec<CommandSpec>,
-    /// Queries that it answers.
+    /// The queries that this version accepts.
     #[serde(default)]
     pub queries: Vec<Named>,
-    /// Tables that it keeps.
+    /// The tables that this version uses.
     #[serde(default)]
     pub tables: Vec<TableSpec>,
-    /// Streams that it emits, each beginning with the application's name and a dot.
+    /// The streams that this version writes to. Each name starts with the application's name and a dot.
     #[serde(default)]
     pub streams: Vec<StreamSpec>,
-    /// What is meant to come out otherwise than in the version before, where the version is rehearsed.
+    /// Intended differences from the previous version's results, which a rehearsal tolerates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected_differences: Vec<DifferenceSpec>,
-    /// Rows of its tables that come from tables of the version before.
+    /// Moves of rows or fields from the previous version's tables to this version's tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveSpec>,
-    /// What the application reads of itself (`context.config`), by name: any JSON.
+    /// Named JSON values that the application can read through `context.config`.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[serde(deserialize_with = "json::field::object")]
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub config: serde_json::Map<String, serde_json::Value>,
 }
 
-/// Rows of a table that come from one of the version before.
+/// A move of rows or fields from a table of the previous version (the source) to a table of this version (the target).
 ///
-/// Programs are in jq. An object with the row's `key` and `document` goes in, and where a document is to come out also `target`, the one
-/// that lies there now; null stands for a row that is gone or not there.
+/// Programs are written in jq. The input is an object with the row's `key` and `document`. Programs that produce a
+/// document also receive `target`, the document currently stored at the destination. Null represents a deleted or
+/// missing row.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MoveSpec {
-    /// The table of the version before.
+    /// The source table, in the previous version.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub from: String,
-    /// The table of this version.
+    /// The target table, in this version.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub to: String,
-    /// The first version that has it so: an upgrade from that one, or a later one, moves nothing. Left out: this version.
+    /// The first version with the new layout. An upgrade from that version or a later one moves nothing. Defaults to
+    /// this version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u32>,
-    /// Fields that move: each a JSON pointer, whose first slash may be left out. A table that the version still names keeps the others.
-    /// Left out, and without a program: whole rows do.
+    /// The fields to move, as JSON pointers with an optional leading slash. If this version still declares the source
+    /// table, that table retains the other fields. Without fields or a program, whole rows are moved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// Gives the key under which the row lies there. Left out: its own.
+    /// A program that computes the row's key in the target table. By default, the key is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Gives the document there.
+    /// A program that computes the document in the target table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
-    /// Gives the document there, as a query of the module: instead of `document`.
+    /// A query of the module that computes the document in the target table. An alternative to `document`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query: Option<String>,
-    /// Gives the key under which a row lies in the table of the version before.
+    /// A program for the reverse direction, which computes the row's key in the source table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_key: Option<String>,
-    /// Gives the document there.
+    /// A program for the reverse direction, which computes the document in the source table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back: Option<String>,
-    /// Gives the document there, as a query of the module: instead of `back`.
+    /// A query of the module that computes the document in the source table. An alternative to `back`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_query: Option<String>,
 }
 
-/// A command that a version takes.
+/// A command that a version accepts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommandSpec {
-    /// Its name.
+    /// The command's name.
     pub name: String,
-    /// Versions of its payload that are taken.
+    /// The payload versions that the code accepts.
     #[serde(default = "first")]
     pub versions: Vec<u16>,
-    /// Programs that bring other versions of its payload into these: clients that send those are served.
+    /// Programs that convert other payload versions into the accepted ones, so that clients can still send those
+    /// versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upcasts: Vec<UpcastSpec>,
-    /// What its payload looks like, for those who write clients.
+    /// JSON Schemas of the payload, for authors of clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schemas: Vec<SchemaSpec>,
 }
@@ -135,15 +139,16 @@ struct CommandSchema {
 #[cfg(feature = "openapi")]
 super::schema::shown_as!(CommandSpec as "CommandSpec" in CommandSchema);
 
-/// What one version of a command's payload looks like.
+/// The JSON Schema of one version of a command's payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SchemaSpec {
-    /// The version.
+    /// The payload version.
     #[serde(default = "one")]
     pub version: u16,
-    /// Path of a file with the schema, relative to the manifest. For the command line only: servers ignore it.
+    /// The path of a file that contains the schema, relative to the manifest. Only the CLI uses this field; servers
+    /// ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     /// A JSON Schema.
@@ -152,7 +157,7 @@ pub struct SchemaSpec {
     pub schema: serde_json::Value,
 }
 
-/// A difference from the version before that is meant to be, where the version is rehearsed.
+/// An intended difference from the previous version's results, which a rehearsal tolerates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -164,31 +169,32 @@ pub struct DifferenceSpec {
         schema(pattern = "^(reply|events|rows|way-back|timers|expiry):[a-z][a-z0-9._-]*(/.*)?$")
     )]
     pub at: String,
-    /// When, in jq: an object with `command`, `key`, and what lies there in both versions as `old` and `new` goes in, and
-    /// `true` comes out where the difference is meant to be. Left out: always.
+    /// A jq predicate that returns `true` if the difference is intended. Its input is an object with `command`, `key`,
+    /// and the two versions' values at the location as `old` and `new`. If omitted, every difference at the location is
+    /// intended.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub when: String,
 }
 
-/// A program that brings a command's payload from one version into a later one.
+/// A program that converts a command's payload to a newer version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UpcastSpec {
-    /// The version that clients send.
+    /// The payload version that clients send.
     pub from: u16,
-    /// The version that comes out; one that is taken, or from which a further program goes on.
+    /// The resulting payload version. It must be an accepted version, or the input of another upcast.
     pub to: u16,
-    /// How, in jq: the payload goes in, and one document comes out.
+    /// The jq program. It receives the payload and must output exactly one document.
     pub program: String,
 }
 
-/// A table that a version keeps.
+/// A table that a version uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TableSpec {
-    /// Its name.
+    /// The table's name.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub name: String,
     /// The shape in which the version writes and reads its documents.
@@ -197,49 +203,49 @@ pub struct TableSpec {
     /// Other shapes that the version's `migrate` converts from and back to.
     #[serde(default)]
     pub converts: Vec<u16>,
-    /// Indexes, by which its rows are found and listed.
+    /// The table's secondary indexes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
 }
 
-/// An index of a table.
+/// A secondary index of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct IndexSpec {
-    /// Its name.
+    /// The index's name.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub name: String,
-    /// Fields of the documents, in the order in which they count: each a JSON pointer, whose first slash may be left out.
+    /// The indexed document fields, most significant first. Each is a JSON pointer with an optional leading slash.
     pub fields: Vec<String>,
-    /// Whether no two rows may have the same values.
+    /// Whether the indexed values must be unique across rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unique: bool,
 }
 
-/// `GET /v1/apps/{app}/tables`.
+/// The response to `GET /v1/apps/{app}/tables`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TableList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// The version in force, whose tables these are.
+    /// The active version, which declares these tables.
     pub version: u32,
-    /// As its manifest names them.
+    /// The tables, as declared in the manifest.
     pub tables: Vec<TableSpec>,
-    /// Their indexes, by table.
+    /// The secondary indexes, by table name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub indexes: BTreeMap<String, Vec<IndexSpec>>,
 }
 
-/// A stream that a version emits.
+/// A stream that a version writes to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StreamSpec {
-    /// Its name.
+    /// The stream's name.
     #[cfg_attr(
         feature = "openapi",
         schema(pattern = "^[a-z][a-z0-9_-]{0,63}[.][a-z][a-z0-9_-]{0,63}$")
@@ -248,30 +254,30 @@ pub struct StreamSpec {
     /// The version of the events that are emitted.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub event_version: u16,
-    /// Programs that bring events into versions of before, for whoever reads those.
+    /// Programs that convert events to older versions, for consumers that read those versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub downcasts: Vec<DowncastSpec>,
 }
 
-/// A program that brings an event's value from one version into an earlier one.
+/// A program that converts an event's value to an older version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DowncastSpec {
-    /// The version that was emitted, or that a further program comes to.
+    /// The input version: either the emitted version or the output of another downcast.
     pub from: u16,
-    /// The version that comes out.
+    /// The output version.
     pub to: u16,
-    /// How, in jq: the value goes in, and one document comes out.
+    /// The jq program. It receives the event's value and must output exactly one document.
     pub program: String,
 }
 
-/// A query.
+/// A query that a version accepts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Named {
-    /// Its name.
+    /// The query's name.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub name: String,
 }
@@ -289,10 +295,11 @@ fn is_one(number: &u16) -> bool {
 }
 
 impl Manifest {
-    /// Reads `manifest.toml`. Use [`ExtendedManifest`](super::ExtendedManifest) if it may mark commands as `internal`.
+    /// Parses `manifest.toml`. Use [`ExtendedManifest`](super::ExtendedManifest) if the manifest may mark commands as
+    /// `internal`.
     ///
     /// # Errors
-    /// With line and reason.
+    /// Returns an error with the line number and reason if `text` is not a valid manifest.
     pub fn from_toml(text: &str) -> Result<Manifest, ManifestError> {
         toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
     }

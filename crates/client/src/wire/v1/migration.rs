@@ -2,202 +2,211 @@ use serde::{Deserialize, Serialize};
 
 use super::Stage;
 
-/// `POST /v1/migrations`: rows come from another cluster.
+/// The request body of `POST /v1/migrations`, which starts copying rows from another cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MigrationRequest {
-    /// Where nodes of the other cluster serve HTTP; none: somebody sends the rows (`POST /v1/migrations/{migration}/rows`).
+    /// The HTTP addresses of the source cluster's nodes. If empty, a client sends the rows with `POST
+    /// /v1/migrations/{migration}/rows`.
     pub from: Vec<String>,
-    /// The application, which both clusters have.
+    /// The application, which must exist in both clusters.
     pub application: String,
-    /// Its tables, in the order in which they are copied; none: all that both have.
+    /// The tables to copy, in order. If empty, all tables that exist in both clusters are copied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<MigrationTableSpec>,
-    /// Go on with what changes there once all rows have come, until it is stopped.
+    /// After the initial copy, continue to replicate the source's writes until the migration is stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follow: bool,
-    /// Whether events of the application's streams come too, with their offsets; left out: where all tables are followed.
+    /// Whether to copy the application's streams as well, preserving offsets. By default, streams are copied if all
+    /// tables are followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<bool>,
-    /// Rows a second, at most.
+    /// The rate limit, in rows per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows_per_second: Option<u64>,
-    /// Milliseconds after which it is stopped where not all rows have come; left out: never.
+    /// The time limit for the initial copy, in milliseconds, after which the migration is stopped. By default, there is
+    /// no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within_ms: Option<u64>,
 }
 
-/// A table whose rows come.
+/// A table to copy in a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MigrationTableSpec {
-    /// Its name in the other cluster.
+    /// The table's name in the source cluster.
     pub from: String,
-    /// Its name here; left out: the same.
+    /// The table's name in this cluster. Defaults to the source name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// A jq program that makes the document from `{"key", "document"}`; `null` leaves the row out.
+    /// A jq program that computes the target document from `{"key", "document"}`. If it outputs `null`, the row is
+    /// skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
-    /// The program that makes the document there again, for the way back; left out: there is none, unless documents stay as they are.
+    /// A jq program that converts a document back to the source format, for reverting. If omitted, reverting is
+    /// possible only if documents are copied unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<String>,
-    /// A command of the application that takes each row as `{"key", "document"}`, or as the program makes it; the document of a row that is
-    /// gone is `null`. Left out: rows are written by themselves.
+    /// An application command that receives each row, either as `{"key", "document"}` or as the output of `program`. A
+    /// deleted row has the document `null`. If omitted, rows are written directly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
 }
 
-/// `GET /v1/migrations`
+/// The response to `GET /v1/migrations`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MigrationList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By id.
+    /// The migrations, ordered by id.
     pub migrations: Vec<MigrationRecord>,
 }
 
-/// A migration.
+/// The configuration and progress of a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MigrationRecord {
-    /// Its id, which is that of a change.
+    /// The migration's id, which is also its change id.
     pub id: u64,
-    /// `preparing` while rows are copied, `ready` while changes are followed, `finalized` when it is done, `aborted` when it was stopped.
+    /// `preparing` during the initial copy, `ready` while the source's writes are being replicated, `finalized` when
+    /// the migration is complete, and `aborted` if it was stopped.
     pub stage: Stage,
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// Where the other cluster is asked.
+    /// The addresses of the source cluster.
     pub from: Vec<String>,
-    /// The other cluster's id.
+    /// The source cluster's id.
     pub cluster: String,
-    /// Whether changes come too.
+    /// Whether the source's writes are replicated after the initial copy.
     pub follow: bool,
-    /// Whether the application comes as a whole, and takes no commands meanwhile.
+    /// Whether the entire application is being migrated. If so, it accepts no commands in this cluster during the
+    /// migration.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub whole: bool,
-    /// Whether it waits for an operator.
+    /// Whether the migration is paused until an operator resumes it.
     pub paused: bool,
-    /// Rows a second, at most.
+    /// The rate limit, in rows per second.
     pub rows_per_second: u64,
-    /// What keeps rows from coming.
+    /// The problem that currently prevents progress, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
-    /// In the order in which they are copied.
+    /// The tables, in the order in which they are copied.
     pub tables: Vec<MigrationTableRecord>,
-    /// Streams whose events come too.
+    /// The streams that are copied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<MigrationStreamRecord>,
-    /// The entry with which it ended.
+    /// The index of the log entry that ended the migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<u64>,
 }
 
-/// How far a stream is.
+/// The progress of copying one stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MigrationStreamRecord {
-    /// Its name, in both clusters.
+    /// The stream's name, which is the same in both clusters.
     pub name: String,
-    /// Events that have come.
+    /// The number of events copied.
     pub taken: u64,
 }
 
-/// How far a table is.
+/// The progress of copying one table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MigrationTableRecord {
-    /// Its name in the other cluster.
+    /// The table's name in the source cluster.
     pub from: String,
-    /// Its name here.
+    /// The table's name in this cluster.
     pub to: String,
-    /// What makes the documents.
+    /// The jq program that computes the target documents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
-    /// What makes them there again.
+    /// The jq program that converts documents back to the source format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<String>,
-    /// The command that takes them.
+    /// The application command that receives the rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// Rows and changes that were looked at.
+    /// The number of rows and row changes read from the source.
     pub read: u64,
-    /// Rows that were written.
+    /// The number of rows written.
     pub written: u64,
-    /// Rows that were deleted.
+    /// The number of rows deleted.
     pub deleted: u64,
-    /// Rows that were left out.
+    /// The number of rows skipped.
     pub left_out: u64,
-    /// The other cluster's entry up to which all is here, once all rows have come.
+    /// The source log index up to which all writes have been copied. Absent until the initial copy is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<u64>,
-    /// A row that cannot be taken, and why: the next ones wait for it.
+    /// The row that cannot be imported, and the reason. That row blocks all later rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
 }
 
-/// `POST /v1/migrations/{migration}/rows`: the next rows of a migration that comes from no cluster.
+/// The request body of `POST /v1/migrations/{migration}/rows`: the next batch of rows for a migration that has no
+/// source cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MigrationRows {
-    /// Their table, by its name here.
+    /// The name of the target table.
     pub table: String,
-    /// In order.
+    /// The rows, in the order in which they are applied.
     pub rows: Vec<MigrationRow>,
-    /// Nothing comes behind them into this table.
+    /// Whether this is the last batch for the table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
 }
 
-/// A row from elsewhere.
+/// A row to import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MigrationRow {
-    /// Its key.
+    /// The row's key.
     pub key: String,
-    /// Its document, as text; left out: the row is deleted.
+    /// The row's document, as a string. If omitted, the row is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
 }
 
-/// The answer to [`MigrationRows`].
+/// The response to a [`MigrationRows`] request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MigrationRowsTaken {
-    /// The entry.
+    /// The index of the log entry that applied the batch.
     pub index: u64,
-    /// How many of them were taken.
+    /// The number of rows accepted.
     pub taken: u64,
-    /// Why the next one was not.
+    /// The reason that the next row was rejected, if one was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
 }
 
-/// `POST /v1/migrations/{migration}`
+/// The request body of `POST /v1/migrations/{migration}`, which pauses, resumes or throttles a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MigrationStep {
-    /// Whether it waits; going on, it tries a row again that could not be taken. Left out: as before.
+    /// Whether to pause the migration. Resuming retries a row that could not be imported. If omitted, the setting is
+    /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
-    /// Rows a second, at most; left out: as before.
+    /// The rate limit, in rows per second. If omitted, the limit is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows_per_second: Option<u64>,
-    /// Going on, leave the row out that could not be taken.
+    /// When resuming, skip the row that could not be imported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip: bool,
 }
 
-/// The answer to [`MigrationStep`].
+/// The response to a [`MigrationStep`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MigrationSteered {
-    /// The entry.
+    /// The index of the log entry that applied the request.
     pub index: u64,
 }

@@ -1,45 +1,46 @@
-//! Events as they lie in a node's files: Kafka's record batches, format v2, uncompressed. Read here on its own, not by
-//! the code that writes them, as anybody's client would.
+//! A decoder for events in the format that nodes store them in: uncompressed Kafka record batches, format v2. Like a
+//! third-party client, it shares no code with the encoder.
 //!
-//! Layout (big-endian): <https://kafka.apache.org/documentation/#recordbatch>. The integers within records are
-//! varints in zigzag form. A batch without records says no more than that the node is there. The version of a record's value,
-//! where it is not 1, stands in the record's header `version`, in decimal.
+//! Layout (big-endian): <https://kafka.apache.org/documentation/#recordbatch>. Integers within records are zigzag
+//! varints. A batch without records is a heartbeat. If a record's value has a version other than 1, the record header
+//! `version` contains it in decimal.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::EventRecord;
 
-/// What a client that wants events in this form accepts: batches one behind the other, and nothing between them.
+/// The media type for receiving events as concatenated record batches, without separators.
 pub const RECORD_BATCH_MEDIA_TYPE: &str = "application/vnd.seachange.record-batches";
 
-/// Bytes before the first record.
+/// The size of the batch header, which precedes the first record.
 const HEADER_BYTES: usize = 61;
-/// Bytes before those that the batch's length counts.
+/// The number of leading bytes that the batch's length field excludes.
 const UNCOUNTED_BYTES: usize = 12;
-/// Bytes before those that the checksum covers.
+/// The number of leading bytes that the checksum excludes.
 const UNCHECKED_BYTES: usize = 21;
 const MAGIC: u8 = 2;
-/// Bytes of one batch at most: the events of one entry of the log.
+/// The maximum size of a batch, which contains the events of one log entry.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
-/// A batch of which some events may have been taken already.
+/// An iterator over the events of a record batch.
 #[derive(Debug, Clone)]
 pub struct RecordBatch {
     batch: Bytes,
-    /// Where the next record begins.
+    /// The byte position of the next record.
     at: usize,
     left: u32,
-    /// Offset of the next one.
+    /// The stream offset of the next record.
     next: u64,
-    /// The first one's offset.
+    /// The stream offset of the first record.
     base: u64,
     time_ms: u64,
 }
 
-/// Bytes of the whole batch that begins `bytes`; none where there are too few to tell.
+/// Returns the total size of the batch at the start of `bytes`, or `None` if `bytes` is too short to contain the length
+/// field.
 ///
 /// # Errors
-/// What begins there is no batch.
+/// Returns an error if the length field is out of range.
 pub fn whole_bytes(bytes: &[u8]) -> Result<Option<usize>, &'static str> {
     let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk()) else {
         return Ok(None);
@@ -51,7 +52,7 @@ pub fn whole_bytes(bytes: &[u8]) -> Result<Option<usize>, &'static str> {
     }
 }
 
-/// What shows, while there are no events, that the node is there: a batch without records.
+/// Returns an empty batch, which a node sends as a heartbeat while there are no events.
 #[must_use]
 pub fn heartbeat() -> Bytes {
     let mut checked = BytesMut::with_capacity(HEADER_BYTES);
@@ -74,10 +75,10 @@ pub fn heartbeat() -> Bytes {
 }
 
 impl RecordBatch {
-    /// A whole batch, whose checksum is right.
+    /// Validates the header and checksum of a complete batch, and returns an iterator over its events.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a description of the problem if the batch is malformed or uses unsupported features.
     pub fn open(batch: &Bytes) -> Result<RecordBatch, &'static str> {
         if batch.len() < HEADER_BYTES {
             return Err("a batch is cut short");
@@ -192,7 +193,7 @@ impl<'a> Cursor<'a> {
         Err("an integer in a record is longer than 64 bits")
     }
 
-    /// What the headers say of the value's version; other headers mean nothing to this client.
+    /// Reads the record's headers and returns the value's version, which defaults to 1. Other headers are ignored.
     fn version(&mut self) -> Result<u16, &'static str> {
         let mut version = 1;
         for _ in 0..self.varint()?.max(0) {
@@ -213,7 +214,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Three events from offset 5 on, made by an independent program from the protocol's page.
+/// A batch of three events that starts at offset 5. An independent program generated it from the protocol
+/// specification.
 #[cfg(test)]
 const SAMPLE: &str = "00000000000000050000004e00000000026636b4fe0000000000020000018bcfe568000000018bcfe56800\
                       ffffffffffffffffffffffffffff000000031a000000046b310a68656c6c6f000c0000020100000e0000040002ff00";
@@ -256,7 +258,7 @@ mod tests {
             let mut changed = bytes.clone();
             changed[at / 8] ^= 1 << (at % 8);
             let changed = Bytes::from(changed);
-            // What the checksum does not cover: where the batch begins, how long it is, and the leader's epoch.
+            // The checksum does not cover the base offset, the length or the leader epoch.
             match RecordBatch::open(&changed) {
                 Ok(_) => assert!(at / 8 < 16, "bit {at}"),
                 Err(_) => assert!(at / 8 < 8 || at / 8 >= 16, "bit {at}"),

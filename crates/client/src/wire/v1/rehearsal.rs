@@ -1,21 +1,21 @@
 use serde::{Deserialize, Serialize};
 
-/// What a rehearsal must see before the switch may come: so many commands, for so long, or both.
+/// The requirements that a rehearsal must meet before the switch: a number of commands, a duration, or both.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RehearsalRequest {
-    /// So many commands must have been tried.
+    /// The minimum number of commands to rehearse.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<u64>,
-    /// For so many milliseconds of log time it must have gone on.
+    /// The minimum duration, in milliseconds of log time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_ms: Option<u64>,
-    /// One in so many commands is tried; left out: every one.
+    /// The sampling interval: one of every `one_in` commands is rehearsed. By default, every command is rehearsed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub one_in: Option<u64>,
-    /// So many commands may come out otherwise, beside those that do as expected, but none on which only the new version fails;
-    /// left out: none.
+    /// The maximum number of commands with unexpected differences. Defaults to 0. A command that fails only in the new
+    /// version is never tolerated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub differences_max: Option<u64>,
     /// Intended differences: `reply:COMMAND`, `events:STREAM`, `rows:TABLE`, `way-back:TABLE`, `timers:COMMAND` or `expiry:TABLE`,
@@ -24,46 +24,48 @@ pub struct RehearsalRequest {
     pub expected: Vec<String>,
 }
 
-/// How far a rehearsal has come.
+/// The progress of a rehearsal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RehearsalRecord {
-    /// What it must see.
+    /// The requirements that the rehearsal must meet.
     pub asked: RehearsalRequest,
-    /// Commands that were tried.
+    /// The number of commands rehearsed.
     pub commands: u64,
-    /// Milliseconds of log time that it has gone on for.
+    /// The duration so far, in milliseconds of log time.
     pub lasted_ms: u64,
-    /// Commands that came out otherwise, and not only as expected.
+    /// The number of commands with at least one unexpected difference.
     pub differed: u64,
-    /// Commands that came out otherwise as expected, and in no other way.
+    /// The number of commands whose differences were all expected.
     pub expected: u64,
-    /// Commands on which only the new version failed: it trapped, used up its fuel, could not convert a row, or a program of its
-    /// manifest did not run. They are among `differed`.
+    /// The number of commands that failed only in the new version: it trapped, ran out of fuel, could not convert a
+    /// row, or a program in its manifest failed. These commands are included in `differed`.
     pub trapped: u64,
-    /// The nodes that rehearse now, by name.
+    /// The names of the nodes that are currently rehearsing.
     pub nodes: Vec<String>,
-    /// Whether two nodes came to different ends on the same commands: the version is not deterministic.
+    /// Whether two nodes produced different results for the same commands, which means that the version is not
+    /// deterministic.
     #[serde(default)]
     pub unlike: bool,
-    /// Whether an operator has said that what comes out otherwise is as it should be.
+    /// Whether an operator has approved the differences.
     pub approved: bool,
-    /// Whether it stands in the way of the switch no more.
+    /// Whether the rehearsal no longer blocks the switch.
     pub passed: bool,
-    /// Some of the commands that came out otherwise, those first that tell most: failures, and one of each kind.
+    /// A sample of the commands whose results differed. The most informative come first: failures, and one of each kind
+    /// of difference.
     pub samples: Vec<DifferenceRecord>,
 }
 
-/// A command that came out otherwise.
+/// A command whose result differed between the two versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DifferenceRecord {
-    /// The entry.
+    /// The index of the log entry that contains the command.
     pub index: u64,
-    /// The command's place in it, counted from 0.
+    /// The command's zero-based position in the entry.
     pub place: u64,
     /// The command's name.
     pub command: String,
-    /// What differed, for people.
+    /// A human-readable description of the difference.
     pub what: String,
 }

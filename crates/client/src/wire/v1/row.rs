@@ -7,20 +7,20 @@ use serde_json::value::RawValue;
 
 use super::content;
 
-/// How fresh a read must be: `?consistency=`.
+/// The consistency level of a read, set with `?consistency=`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
-    /// It shows every command acknowledged before it was asked.
+    /// The read reflects every command that was acknowledged before the read began.
     #[default]
     Linearizable,
-    /// It shows what the node that is asked has applied.
+    /// The read reflects the local state of the node that serves it, which may lack recent commands.
     Stale,
 }
 
 impl Consistency {
-    /// The name in the API.
+    /// Returns the name used in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -36,7 +36,7 @@ impl fmt::Display for Consistency {
     }
 }
 
-/// A text that names no consistency.
+/// The error for a string that is not the name of a consistency level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no consistency: give linearizable or stale")]
 pub struct InvalidConsistency(pub String);
@@ -52,41 +52,41 @@ impl FromStr for Consistency {
     }
 }
 
-/// The query string of a read that takes nothing else.
+/// The query string of a read whose only parameter is the consistency level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct ConsistencyParameter {
-    /// How fresh.
+    /// The consistency level of the read.
     #[serde(default)]
     pub consistency: Consistency,
 }
 
-/// The query string of `GET /v1/apps/{app}/tables/{table}/rows`. Keys are bytes: those that
-/// are no text are percent-escaped.
+/// The query string of `GET /v1/apps/{app}/tables/{table}/rows`. Keys are byte strings, and bytes that are not text
+/// must be percent-encoded.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct RowsParameters {
-    /// Only keys that begin with this.
+    /// Return only keys with this prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// First key, included.
+    /// The start of the key range, inclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<String>,
-    /// Last key, excluded.
+    /// The end of the key range, exclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
-    /// At most so many rows; the server has its own limit below which it may stay.
+    /// The maximum number of rows to return. The server has its own limit and may return fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub limit: Option<usize>,
-    /// From the end to the start.
+    /// Return rows in descending key order.
     #[serde(default)]
     pub reverse: bool,
-    /// Where the page before ended: its `next`, with all other parameters as they were.
+    /// The `next` value of the previous page. All other parameters must be unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(pattern = "^([fr]([0-9a-f]{2})*)?$"))]
     pub cursor: Option<String>,
-    /// How fresh.
+    /// The consistency level of the read.
     #[serde(default)]
     pub consistency: Consistency,
 }
@@ -95,60 +95,61 @@ pub struct RowsParameters {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct RangeParameters {
-    /// Where the range before ended: its `next`.
+    /// The start of the range: the `next` value of the previous range.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(pattern = "^([fr]([0-9a-f]{2})*)?$"))]
     pub cursor: Option<String>,
-    /// Where it is to end: the `next` of the range that it is compared with.
+    /// The end of the range: the `next` value of the range that this one is compared with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(pattern = "^([fr]([0-9a-f]{2})*)?$"))]
     pub until: Option<String>,
 }
 
-/// `GET /v1/apps/{app}/tables/{table}/digest`
+/// The response to `GET /v1/apps/{app}/tables/{table}/digest`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RangeDigest {
-    /// The index that it shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// So many rows.
+    /// The number of rows in the range.
     pub rows: u64,
-    /// The sum of their hashes in hexadecimal digits: those of two ranges add up to that of both.
+    /// The sum of the rows' hashes, in hexadecimal. The digests of two ranges add up to the digest of the combined
+    /// range.
     pub digest: String,
-    /// Where it ended, if there are more rows behind it.
+    /// The cursor at the end of the range, if more rows follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// The query string of `GET /v1/apps/{app}/tables/{table}/indexes/{index}/rows`. Values are JSON, and what is none is a text: `Ada`
-/// means the same as `"Ada"`, and `12` another than `"12"`.
+/// The query string of `GET /v1/apps/{app}/tables/{table}/indexes/{index}/rows`. Values are parsed as JSON, and invalid
+/// JSON is treated as a string: `Ada` equals `"Ada"`, but `12` differs from `"12"`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct IndexRowsParameters {
-    /// The value of the first field, or an array of those of the first fields.
+    /// The value of the first indexed field, or an array of values for the leading fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equals: Option<String>,
-    /// What the text in the field behind those begins with.
+    /// A string prefix for the first field that `equals` does not cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// The least value of that field, included.
+    /// The inclusive lower bound for the first field that `equals` does not cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<String>,
-    /// The value of that field before which it ends.
+    /// The exclusive upper bound for the first field that `equals` does not cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
-    /// At most so many rows; the server has its own limit below which it may stay.
+    /// The maximum number of rows to return. The server has its own limit and may return fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub limit: Option<usize>,
-    /// From the end to the start.
+    /// Return rows in descending index order.
     #[serde(default)]
     pub reverse: bool,
-    /// Where the page before ended: its `next`, with all other parameters as they were.
+    /// The `next` value of the previous page. All other parameters must be unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(pattern = "^([fr]([0-9a-f]{2})*)?$"))]
     pub cursor: Option<String>,
-    /// How fresh.
+    /// The consistency level of the read.
     #[serde(default)]
     pub consistency: Consistency,
 }
@@ -157,50 +158,50 @@ pub struct IndexRowsParameters {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct TimersParameters {
-    /// At most so many; the server has its own limit below which it may stay.
+    /// The maximum number of timers to return. The server has its own limit and may return fewer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub limit: Option<usize>,
-    /// Where the page before ended: its `next`.
+    /// The `next` value of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(pattern = "^(f([0-9a-f]{2})*)?$"))]
     pub cursor: Option<String>,
-    /// How fresh.
+    /// The consistency level of the read.
     #[serde(default)]
     pub consistency: Consistency,
 }
 
-/// A row: `key` (or `key_base64`), `document` (or `document_base64`).
+/// A table row. In JSON, the key is in `key` or `key_base64`, and the document is in `document` or `document_base64`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "RowJson", try_from = "RowJson")]
 pub struct Row {
-    /// The key.
+    /// The row's key.
     pub key: Bytes,
-    /// The document, in the shape of the version in force.
+    /// The document, in the shape of the active version.
     pub document: Bytes,
 }
 
-/// `GET /v1/apps/{app}/tables/{table}/rows/{key}`: a [`Row`] with the index it shows.
+/// The response to `GET /v1/apps/{app}/tables/{table}/rows/{key}`: a [`Row`] and the log index at which it was read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "RowJson", try_from = "RowJson")]
 pub struct RowAnswer {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// The row.
+    /// The requested row.
     pub row: Row,
 }
 
-/// `GET /v1/apps/{app}/tables/{table}/rows`.
+/// The response to `GET /v1/apps/{app}/tables/{table}/rows`: one page of rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Rows {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// In the order asked for.
+    /// The rows, in the requested order.
     pub rows: Vec<Row>,
-    /// Whether there are more beyond the last of these.
+    /// Whether more rows follow this page.
     pub more: bool,
-    /// If there are more: what to give as `cursor` to go on behind the last of these.
+    /// The `cursor` for the next page, if more rows follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }

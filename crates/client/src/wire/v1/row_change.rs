@@ -8,64 +8,66 @@ use super::content;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct RowChangesParameters {
-    /// Changes from this entry on, without the rows as they were before.
+    /// Start with the changes at this log index, and skip the table's initial rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// Behind the record that had this cursor.
+    /// Resume after the record with this cursor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", param(pattern = "^([rec][0-9a-f-]+)?$"))]
     pub cursor: Option<String>,
-    /// Only rows whose keys begin with this.
+    /// Return only rows whose keys have this prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// Go on with new changes as they come.
+    /// Keep the response open and send new changes as they occur.
     #[serde(default)]
     pub follow: bool,
 }
 
-/// A row of a table that is followed, or a change of one: `key` (or `key_base64`), and `document` (or `document_base64`) or `deleted`.
+/// A record of a table's feed: an initial row, or a change to a row. In JSON, it has `key` or `key_base64`, and one of
+/// `document`, `document_base64` and `deleted`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "RowChangeJson", try_from = "RowChangeJson")]
 pub struct RowChange {
-    /// What to give as `cursor` to go on behind this record, at any node.
+    /// The `cursor` for resuming after this record. It is valid on every node.
     pub cursor: String,
-    /// The entry that changed the row; without `by`, the one with which it was as it is.
+    /// The index of the log entry that changed the row. If `by` is `None`, the index at which the row was read.
     pub index: u64,
-    /// What changed it; none: nothing did since it is followed.
+    /// The command that changed the row, or `None` for an initial row.
     pub by: Option<ChangedBy>,
-    /// The row; none: all rows have come as they were with that entry.
+    /// The row, or `None` for the marker that all initial rows have been sent, as of `index`.
     pub row: Option<FollowedRow>,
 }
 
-/// A row as it is since.
+/// The state of a row in a feed record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FollowedRow {
-    /// The key.
+    /// The row's key.
     pub key: Bytes,
-    /// The document as it was written, with its shape; none: the row is gone.
+    /// The shape and document as they were written, or `None` if the row was deleted.
     pub document: Option<(u16, Bytes)>,
-    /// When the row is deleted, as far as was known when it was read, milliseconds since the Unix epoch; none: it stays.
+    /// The row's expiry time as known when the record was read, in milliseconds since the Unix epoch. `None` if the row
+    /// does not expire.
     pub expires_at_ms: Option<u64>,
 }
 
 /// A command that changed a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangedBy {
-    /// Its place in the entry, from 0.
+    /// The command's zero-based position in its log entry.
     pub place: u64,
-    /// Its name.
+    /// The command's name.
     pub command: String,
-    /// The time of its entry, milliseconds since the Unix epoch.
+    /// The log time of the command's entry, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
-/// The answer to `PUT` and `DELETE /v1/apps/{app}/tables/{table}/changes`.
+/// The response to `PUT` and `DELETE /v1/apps/{app}/tables/{table}/changes`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FeedSwitched {
-    /// Whether the feed is on.
+    /// Whether the feed is enabled.
     pub on: bool,
-    /// The entry from which on it is.
+    /// The log index from which the setting applies.
     pub index: u64,
 }
 

@@ -1,6 +1,6 @@
-//! Schemas of types whose bytes are those of another type.
+//! OpenAPI schemas for types that are serialized as another type.
 
-/// The schema of a type that is sent as `$json`.
+/// Implements `ToSchema` for a type that is serialized as `$json`.
 macro_rules! shown_as {
     ($type:ty as $name:literal in $json:ty) => {
         impl utoipa::PartialSchema for $type {

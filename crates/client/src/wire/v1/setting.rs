@@ -1,46 +1,47 @@
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/settings`
+/// The response to `GET /v1/settings`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SettingList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By name.
+    /// The settings, ordered by name.
     pub settings: Vec<SettingRecord>,
 }
 
-/// Something that can be set for the cluster as a whole.
+/// A cluster-wide setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SettingRecord {
-    /// Its name: that of the flag of `seachange serve` that counts where it is not set.
+    /// The setting's name, which is also the name of the `seachange serve` flag that applies while the setting is
+    /// unset.
     pub name: String,
-    /// What it is set to; none: each node goes by its flag.
+    /// The current value, or null if each node uses its own flag.
     pub value: Option<u64>,
-    /// The least that it may be.
+    /// The minimum allowed value.
     pub min: u64,
-    /// The most.
+    /// The maximum allowed value.
     pub max: u64,
 }
 
-/// `PUT /v1/settings/{name}`
+/// The request body of `PUT /v1/settings/{name}`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SettingRequest {
-    /// What it is to be.
+    /// The new value.
     pub value: u64,
 }
 
-/// The answer to [`SettingRequest`], and to `DELETE /v1/settings/{name}`.
+/// The response to a [`SettingRequest`] and to `DELETE /v1/settings/{name}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SettingChanged {
-    /// The entry that changed it.
+    /// The index of the log entry that changed the setting.
     pub index: u64,
-    /// Its name.
+    /// The setting's name.
     pub name: String,
-    /// What it is set to now.
+    /// The new value, or null if the setting is now unset.
     pub value: Option<u64>,
 }

@@ -1,16 +1,16 @@
 use serde::{Deserialize, Serialize};
 
-/// A snapshot of everything as of one index, as files that can be copied: the answer to `POST /v1/snapshots`.
+/// The response to `POST /v1/snapshots`: the downloadable files of a complete snapshot at one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SnapshotRecord {
-    /// The cluster it is of, 16 hexadecimal digits.
+    /// The cluster's id, as 16 hexadecimal digits.
     pub cluster: String,
-    /// As of which entry.
+    /// The log index at which the snapshot was taken.
     pub index: u64,
-    /// The digest as of then.
+    /// The digest at that index.
     pub digest: String,
-    /// The files, the snapshot itself first.
+    /// The files, starting with the snapshot file itself.
     pub files: Vec<SnapshotFile>,
 }
 
@@ -18,9 +18,9 @@ pub struct SnapshotRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SnapshotFile {
-    /// Its name, with `/` between the parts of a path.
+    /// The file's name, with `/` as the path separator.
     pub name: String,
-    /// Its length, bytes.
+    /// The file's size in bytes.
     pub bytes: u64,
 }
 
@@ -29,21 +29,23 @@ pub struct SnapshotFile {
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(default)]
 pub struct PieceParameters {
-    /// The first byte wanted.
+    /// The byte offset to start from.
     pub from: u64,
 }
 
-/// What a scan of everything on a node's disk found, and how that compares with the others: the answer to `POST /v1/verify`.
+/// The response to `POST /v1/verify`: the result of scanning all data on a node's disk and comparing it with the other
+/// members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct VerifyRecord {
     /// The node's name.
     pub name: String,
-    /// As of which entry.
+    /// The log index of the state that was verified.
     pub index: u64,
-    /// How many rows.
+    /// The number of rows scanned.
     pub rows: u64,
-    /// What is wrong with the cluster's data, a sentence each, for people: members that hold other data than the others.
+    /// Human-readable descriptions of inconsistencies, one sentence each. They identify members whose data differs from
+    /// that of the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubles: Vec<String>,
 }

@@ -1,21 +1,21 @@
 use serde::{Deserialize, Serialize};
 
-/// What a node is to its cluster.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Leads.
+    /// The node is the leader.
     Leader,
-    /// Votes and follows.
+    /// The node is a voter that replicates the leader's log.
     Follower,
-    /// Seeks votes.
+    /// The node is requesting votes in an election.
     Candidate,
-    /// Follows without a vote.
+    /// The node replicates the log but does not vote.
     Learner,
 }
 
-/// `GET /v1/status`: a node's view of itself and its cluster.
+/// The response to `GET /v1/status`: a node's view of itself and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Status {
@@ -23,69 +23,70 @@ pub struct Status {
     pub node: u64,
     /// This node's name.
     pub name: String,
-    /// The cluster's id, sixteen hexadecimal digits.
+    /// The cluster's id, as 16 hexadecimal digits.
     pub cluster: String,
-    /// For people: the binary's version.
+    /// The version of the node's binary, for display.
     pub binary: String,
-    /// Its role.
+    /// The node's Raft role.
     pub role: Role,
     /// The current term.
     pub term: u64,
-    /// Who leads, if known.
+    /// The leader's node id, if known.
     pub leader: Option<u64>,
-    /// `HOST:PORT` of the leader's HTTP, if known.
+    /// The leader's HTTP address as `HOST:PORT`, if known.
     pub leader_http: Option<String>,
-    /// Last index in its log.
+    /// The index of the last entry in the node's log.
     pub last: u64,
-    /// Last index known to be committed.
+    /// The highest index that the node knows to be committed.
     pub committed: u64,
-    /// Last index applied.
+    /// The index of the last entry that the node has applied.
     pub applied: u64,
-    /// Digest of rows and history as of `applied`: equal on every node at an equal index.
+    /// The digest of the rows and history at the `applied` index. It is the same on every node at a given index.
     pub digest: String,
-    /// Why it takes no commands while it leads, or would take none: its disk has too little room.
+    /// The reason that the node rejects commands as leader, or would if it became leader: it is low on disk space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refuses: Option<String>,
-    /// Milliseconds between its clock and what most voters' clocks show.
+    /// The difference between the node's clock and the clocks of most voters, in milliseconds.
     #[serde(default)]
     pub clock_off_ms: u64,
     /// The cluster's level.
     pub level: u16,
-    /// Known faults that the cluster has until its level is raised, for people.
+    /// Human-readable descriptions of known defects that affect the cluster until its level is raised.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub level_faults: Vec<String>,
-    /// Why it does not apply, if it is parked.
+    /// The reason that the node stopped applying entries, if it is parked.
     pub parked: Option<String>,
-    /// What it knows to be wrong with the cluster's data, a sentence each, for people.
+    /// Human-readable descriptions of known problems with the cluster's data, one sentence each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubles: Vec<String>,
-    /// Where the cluster serves HTTP that has taken over from this one, if one has.
+    /// The HTTP addresses of the cluster that has taken over from this one, if any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub served_at: Vec<String>,
-    /// Elections that it saw in the last ten minutes.
+    /// The number of elections that the node observed in the last ten minutes.
     #[serde(default)]
     pub elections: u64,
-    /// Milliseconds by which log time is ahead of what most voters' clocks show.
+    /// The time by which log time is ahead of the clocks of most voters, in milliseconds.
     #[serde(default)]
     pub log_ahead_ms: u64,
-    /// Members, by id.
+    /// The members, ordered by id.
     pub members: Vec<Member>,
-    /// Counts from 1, and one more each time that the cluster went on without a majority of its members.
+    /// A counter that starts at 1 and increases with each recovery from a lost quorum.
     #[serde(default = "first_epoch", skip_serializing_if = "is_first_epoch")]
     pub epoch: u64,
-    /// Behind which entry acknowledged commands may have been lost the last time.
+    /// The log index after which acknowledged commands may have been lost in the most recent recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_behind: Option<u64>,
-    /// The versions of applications whose code is linked into its binary.
+    /// The native application versions that are linked into the node's binary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub linked: Vec<LinkedVersion>,
-    /// Milliseconds since its process began; a node may start again inside it.
+    /// The process uptime in milliseconds. A node can restart within the same process, which does not reset this value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process_ms: Option<u64>,
-    /// Programs that are connected to it over the client protocol, by release.
+    /// The clients connected through the binary client protocol, grouped by library version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clients: Vec<ConnectedClients>,
-    /// Since when `seachange roll` restarts one node after the other, if it does, milliseconds since the Unix epoch.
+    /// The start time of the rolling restart (`seachange roll`) in progress, if any, in milliseconds since the Unix
+    /// epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolling_since_ms: Option<u64>,
 }
@@ -172,60 +173,61 @@ fn is_first_epoch(epoch: &u64) -> bool {
     *epoch == 1
 }
 
-/// `POST /v1/members`
+/// The request body of `POST /v1/members`, which plans a membership change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MembersRequest {
-    /// Names or ids of all that are to vote. With `join_first`, `NAME=HOST:PORT` names one whose node does not exist yet, and where its
-    /// peers will reach it.
+    /// The names or ids of the complete set of future voters. With `join_first`, `NAME=HOST:PORT` specifies a node that
+    /// does not exist yet, and its peer address.
     pub voters: Vec<String>,
-    /// Those of all that vote now, if the plan is to be refused where others do; left out: whoever does.
+    /// The expected set of current voters. If given, the plan is rejected unless it matches the actual voters.
     #[serde(default)]
     pub before: Option<Vec<String>>,
-    /// Voters that are to stay members without a vote. Others that are not among `voters` are members no more.
+    /// Voters to demote to learners. Any other current voter that is not in `voters` is removed from the cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub demote: Vec<String>,
-    /// Members without a vote that are to be members no more.
+    /// Learners to remove from the cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remove: Vec<String>,
-    /// Without a joint step: exactly one voter may differ.
+    /// Change the configuration in one step, without joint consensus. Exactly one voter may differ.
     #[serde(default)]
     pub one_step: bool,
-    /// Those that are new vote before they have the data.
+    /// Make the new members voters before they have caught up with the log.
     #[serde(default)]
     pub join_first: bool,
-    /// Also where fewer members may fail meanwhile or afterwards.
+    /// Accept the plan even if it reduces fault tolerance during or after the change.
     #[serde(default)]
     pub allow_degraded: bool,
-    /// Why, for people.
+    /// A human-readable reason for the change.
     #[serde(default)]
     pub reason: Option<String>,
 }
 
-/// `POST /v1/members/dry-run`: what a plan would mean.
+/// The response to `POST /v1/members/dry-run`: the effect of a membership plan on fault tolerance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MembersOutlook {
-    /// In the order in which they come.
+    /// The phases of the change, in order.
     pub steps: Vec<MembersStep>,
-    /// What of the last step is worth knowing.
+    /// Warnings about the final set of voters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cautions: Vec<MembersCaution>,
-    /// Why the plan would be refused, if it would.
+    /// The reason that the plan would be rejected, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
 
-/// A time in which the same members vote.
+/// A phase of a membership change, during which the voters stay the same.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MembersStep {
-    /// `before`, `during` or `after`.
+    /// The phase: `before`, `during` or `after`.
     pub when: String,
-    /// Names; a majority of each list must agree.
+    /// The sets of voters, by name. A quorum requires a majority of each set.
     pub voters: Vec<Vec<String>>,
-    /// So many more may fail before commands wait; null: they wait.
+    /// The number of additional voter failures that the cluster can tolerate, or null if it has no quorum in this
+    /// phase.
     pub may_fail: Option<u64>,
 }
 
@@ -233,114 +235,116 @@ pub struct MembersStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MembersCaution {
-    /// `halves` (an even number) or `zone` (one whose loss stops the cluster).
+    /// The kind of weakness: `halves` (the number of voters is even) or `zone` (the loss of one zone would stop the
+    /// cluster).
     pub name: String,
-    /// For people.
+    /// A human-readable description.
     pub what: String,
 }
 
-/// `POST /v1/members/{member}`: exactly one of these.
+/// The request body of `POST /v1/members/{member}`. Set exactly one field.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberRequest {
-    /// It is to lead.
+    /// Transfer leadership to this member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<bool>,
-    /// It is about to be stopped: it does not lead, and `/readyz` fails. Until it has started again.
+    /// Drain the member before a shutdown. Until it restarts, it does not act as leader and its `/readyz` check fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drained: Option<bool>,
 }
 
-/// What was noted of a member.
+/// The response to `POST /v1/members/{member}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberNoted {
-    /// The entry that says it.
+    /// The index of the log entry that recorded the request.
     pub index: u64,
 }
 
-/// Clients of one release.
+/// The connected clients that use one version of the client library.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConnectedClients {
-    /// The version of the client's library, as it says.
+    /// The library version that the clients report.
     pub binary: String,
-    /// How many connections.
+    /// The number of connections.
     pub connections: u64,
 }
 
-/// A version of an application whose code is linked into a node's binary.
+/// A native application version that is linked into a node's binary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LinkedVersion {
-    /// The application.
+    /// The application's name.
     pub application: String,
-    /// The version.
+    /// The version number.
     pub version: u32,
 }
 
-/// `GET /v1/members`.
+/// The response to `GET /v1/members`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
     /// The current term.
     pub term: u64,
-    /// Who leads, if known.
+    /// The leader's node id, if known.
     pub leader: Option<u64>,
-    /// By id.
+    /// The members, ordered by id.
     pub members: Vec<Member>,
 }
 
-/// One member as the node sees it.
+/// A cluster member, as seen by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Member {
-    /// Its id.
+    /// The member's node id.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// `HOST:PORT` of its HTTP and client protocol.
+    /// The address for HTTP and the binary client protocol, as `HOST:PORT`.
     pub http_address: String,
-    /// `HOST:PORT` of its peer protocol.
+    /// The address for the peer protocol, as `HOST:PORT`.
     pub peer_address: String,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub voter: bool,
-    /// Whether it leads, as far as the node knows.
+    /// Whether the responding node considers this member the leader.
     pub leader: bool,
-    /// The last index known to be in its log; only the leader knows.
+    /// The highest index known to be in the member's log. Only the leader reports it.
     pub matched: Option<u64>,
-    /// For people: its binary's version.
+    /// The version of the member's binary, for display.
     pub binary: String,
-    /// Where it stands; left out where it has not said.
+    /// The member's zone. Omitted if the member has not reported one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// Whether it stays without a vote.
+    /// Whether the member is a permanent learner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub learner: bool,
-    /// Whether it is about to be stopped.
+    /// Whether the member has been drained in preparation for a shutdown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,
-    /// About how many bytes of the log it lacks; only the leader knows.
+    /// The member's approximate replication lag, in bytes of log. Only the leader reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_bytes: Option<u64>,
-    /// About how many seconds it will need for them as it goes on; left out where it does not come closer.
+    /// The estimated time until the member catches up at the current rate, in seconds. Omitted if the lag is not
+    /// decreasing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caught_up_in_seconds: Option<u64>,
 }
 
-/// `GET /healthz` and `GET /readyz` (503 when not `ok`).
+/// The response to `GET /healthz` and `GET /readyz`. The HTTP status is 503 if `ok` is false.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Health {
-    /// Whether it is.
+    /// Whether the check passed.
     pub ok: bool,
-    /// Why not, for people.
+    /// A human-readable reason for a failed check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Where a node is not ready: whether it reaches a leader that a majority of the voters follows all the same.
+    /// For a node that is not ready, whether it can still reach a leader that has a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<bool>,
 }

@@ -1,55 +1,56 @@
 use serde::{Deserialize, Serialize};
 
-/// Header of an answer with events: the offset that it begins with, or would if there were an event.
+/// The response header with the offset of the first event in the response, or the offset that this event would have if
+/// the response is empty.
 pub const STREAM_FROM_HEADER: &str = "seachange-stream-from";
-/// Header of an answer with events: the first event that the stream held when it was asked for.
+/// The response header with the offset of the stream's oldest retained event at the time of the request.
 pub const STREAM_START_HEADER: &str = "seachange-stream-start";
-/// Header of an answer with events: the offset that the stream's next event had when it was asked for.
+/// The response header with the stream's end offset (the offset of its next event) at the time of the request.
 pub const STREAM_END_HEADER: &str = "seachange-stream-end";
 
-/// A stream as the node that answers has it.
+/// The state of a stream on the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StreamRecord {
-    /// Its name.
+    /// The stream's name.
     pub name: String,
-    /// The first event that it still holds.
+    /// The offset of the oldest retained event.
     pub start: u64,
-    /// The offset that its next event will have.
+    /// The offset that the next event will have.
     pub end: u64,
-    /// Bytes of its files on that node.
+    /// The total size of the stream's segment files on this node, in bytes.
     pub bytes: u64,
-    /// How many files those are.
+    /// The number of segment files.
     pub segments: u64,
 }
 
-/// `GET /v1/streams`.
+/// The response to `GET /v1/streams`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StreamList {
-    /// The index that the answer shows at least.
+    /// A lower bound on the log index that the response reflects.
     pub index: u64,
-    /// By name.
+    /// The streams, ordered by name.
     pub streams: Vec<StreamRecord>,
 }
 
-/// `POST /v1/streams/{stream}/trim`: lets go of the oldest events, for good.
+/// The request body of `POST /v1/streams/{stream}/trim`, which permanently deletes the oldest events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TrimRequest {
-    /// The first event that is kept.
+    /// The offset of the first event to retain.
     pub before: u64,
 }
 
-/// The answer to [`TrimRequest`].
+/// The response to a [`TrimRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StreamTrimmed {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
-    /// What was asked for. A stream that began later already stays as it was.
+    /// The requested offset. If the stream already started after this offset, it is unchanged.
     pub before: u64,
-    /// The entry that decided it.
+    /// The index of the log entry that applied the request.
     pub index: u64,
 }

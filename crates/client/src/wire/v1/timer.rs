@@ -34,7 +34,7 @@ impl TimerKeys {
     /// Returns all keys as bytes.
     ///
     /// # Errors
-    /// An element of `keys_base64` is not base64.
+    /// Returns an error if an element of `keys_base64` is not valid base64.
     pub fn decode(self) -> Result<Vec<Bytes>, String> {
         let binary = self.keys_base64.iter().map(|text| {
             let key = from_base64(text).map_err(|error| format!("keys_base64 contains invalid base64: {error}"));

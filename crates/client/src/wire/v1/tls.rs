@@ -1,64 +1,66 @@
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/tls`
+/// The response to `GET /v1/tls`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TlsInfo {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// Whether the cluster takes nothing but TLS.
+    /// Whether the cluster requires TLS.
     pub only: bool,
-    /// The certificate of the node that answers; none: it does not speak TLS.
+    /// The responding node's certificate, or null if TLS is not enabled on the node.
     pub certificate: Option<CertificateRecord>,
-    /// The authorities that it trusts.
+    /// The certificate authorities (CAs) that the node trusts.
     pub authorities: Vec<CertificateRecord>,
-    /// Why this node could not do without plaintext yet, or who could not that has come to it lately; none: all could.
+    /// The reason that TLS cannot be required yet: this node or one of its recent clients still depends on plaintext.
+    /// Null if there is no such dependency.
     pub against_only: Option<String>,
-    /// Who has come to this node without TLS in the last minute.
+    /// The clients that sent requests to this node without TLS in the last minute.
     #[serde(default)]
     pub plaintext: Vec<PlaintextClient>,
 }
 
-/// A host that does not speak TLS.
+/// A client host that connected without TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PlaintextClient {
-    /// Its address.
+    /// The host's address.
     pub host: String,
-    /// How long ago it asked last.
+    /// The time since the host's last request, in milliseconds.
     pub ago_ms: u64,
 }
 
-/// A certificate.
+/// A summary of an X.509 certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CertificateRecord {
-    /// Its common name.
+    /// The subject's common name.
     pub name: String,
-    /// Host names and addresses that it is good for.
+    /// The host names and IP addresses for which the certificate is valid.
     pub hosts: Vec<String>,
-    /// Who issued it.
+    /// The certificate's issuer.
     pub issuer: String,
-    /// Until when it is good, milliseconds since the Unix epoch.
+    /// The expiry time, in milliseconds since the Unix epoch.
     pub expires_ms: u64,
-    /// SHA-256 of it.
+    /// The certificate's SHA-256 fingerprint.
     pub fingerprint: String,
 }
 
-/// `POST /v1/tls`. Give one of the first three.
+/// The request body of `POST /v1/tls`. Set exactly one of `only`, `trust` and `distrust`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsRequest {
-    /// Whether nothing but TLS is to be taken.
+    /// Whether to require TLS for all connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only: Option<bool>,
-    /// The certificate of an authority that every node is to trust, in PEM.
+    /// A CA certificate that every node should trust, in PEM format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trust: Option<String>,
-    /// SHA-256 of that of one that none is to trust any more, whatever its files say.
+    /// The SHA-256 fingerprint of a CA certificate that nodes should stop trusting, even if it is in their configured
+    /// files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub distrust: Option<String>,
-    /// Finalize by itself once it is so; else it can be taken back.
+    /// Finalize the change automatically once it takes effect. Otherwise, the change can be reverted.
     pub finalize: bool,
 }

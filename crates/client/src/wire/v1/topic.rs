@@ -2,47 +2,47 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/topics`
+/// The response to `GET /v1/topics`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TopicList {
-    /// The index that the answer shows.
+    /// The log index that the response reflects.
     pub index: u64,
-    /// By name.
+    /// The topics, ordered by name.
     pub topics: Vec<TopicRecord>,
 }
 
-/// A plain topic of Kafka's clients.
+/// A plain topic: a Kafka topic that does not belong to an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TopicRecord {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// The stream of each partition, as lists of streams and consumers name it.
+    /// The name of each partition's stream, as it appears in stream and consumer listings.
     pub partitions: Vec<String>,
-    /// Bytes that it takes on the node that answers.
+    /// The topic's size on the responding node, in bytes.
     pub bytes: u64,
-    /// What was set, by Kafka's names.
+    /// The explicitly set configuration values, by Kafka configuration name.
     pub configs: BTreeMap<String, String>,
 }
 
-/// `POST` and `PATCH /v1/topics/{topic}`
+/// The request body of `POST` and `PATCH /v1/topics/{topic}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TopicRequest {
-    /// How many partitions it is to have; none: one, or as many as it has.
+    /// The number of partitions. Defaults to 1 for a new topic, and to the current number for an existing topic.
     #[serde(default)]
     pub partitions: Option<u32>,
-    /// Configs by Kafka's names; an empty text stands for the default.
+    /// Configuration values, by Kafka configuration name. An empty string selects the default.
     #[serde(default)]
     pub configs: BTreeMap<String, String>,
 }
 
-/// The answer to a change of a topic.
+/// The response to a request that changes a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TopicChanged {
-    /// The entry that changed it.
+    /// The index of the log entry that changed the topic.
     pub index: u64,
 }

@@ -1,82 +1,85 @@
 use serde::{Deserialize, Serialize};
 
-/// Header of a command: `1` asks for the stages of its way, which come back under the same name as JSON ([`Trace`]).
+/// The header that enables tracing for a command. If the request sets it to `1`, the response has the same header with
+/// a JSON [`Trace`].
 pub const TRACE_HEADER: &str = "seachange-trace";
-/// Header of a command: the trace that it is part of (<https://www.w3.org/TR/trace-context/>). Asks for its stages too.
+/// The W3C Trace Context header (<https://www.w3.org/TR/trace-context/>), which makes a command part of the caller's
+/// trace. It also requests the stage timings.
 pub const TRACEPARENT_HEADER: &str = "traceparent";
 
-/// The way of one command through a node, and through the leader where that is another one.
+/// The stage timings of one command on the node that received it and, if it was forwarded, on the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Trace {
-    /// Thirty-two hexadecimal digits; the caller's, if it gave one.
+    /// The trace id, as 32 hexadecimal digits. It is the caller's trace id if the request had one.
     pub trace_id: String,
-    /// Sixteen hexadecimal digits: the span of this request in that trace.
+    /// The id of this request's span, as 16 hexadecimal digits.
     pub span_id: String,
-    /// The caller's span, if it gave one.
+    /// The id of the caller's span, if the request had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent_span_id: Option<String>,
-    /// The node that answered the client.
+    /// The id of the node that responded to the client.
     pub node: u64,
-    /// How the command came: a route of the HTTP API, or a kind of frame.
+    /// The HTTP route or frame type through which the command arrived.
     pub route: String,
-    /// The application; empty where the command was not understood.
+    /// The application's name. Empty if the request could not be parsed.
     pub application: String,
-    /// The command.
+    /// The command's name.
     pub command: String,
-    /// The status of the answer, as HTTP has them.
+    /// The response status, as an HTTP status code.
     pub status: u16,
-    /// The entry in which the command was applied, if it was.
+    /// The index of the log entry that applied the command, if it was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// Whether the session had the answer already from an earlier request, whose entry that was.
+    /// Whether the command was a retry that received the reply stored in its session. If so, `index` refers to the
+    /// original request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
-    /// When it was received: milliseconds since the Unix epoch, by the node's own clock.
+    /// The time at which the command was received, in milliseconds since the Unix epoch, according to the node's clock.
     pub received_ms: u64,
-    /// Microseconds from its receipt to its answer.
+    /// The time from receiving the command to responding, in microseconds.
     pub total_us: u64,
-    /// The stages, in the order in which they began. Some of them overlap.
+    /// The stages, ordered by start time. Stages can overlap.
     pub stages: Vec<TraceStage>,
 }
 
-/// One stage of a command's way.
+/// The timing of one stage in processing a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TraceStage {
-    /// Which.
+    /// The stage's name.
     pub stage: StageName,
-    /// The node on which it happened, where that is not the one that answered.
+    /// The id of the node on which the stage ran, if it is not the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
-    /// Microseconds from the receipt of the command to the beginning of the stage.
+    /// The start of the stage, in microseconds since the command was received.
     pub at_us: u64,
-    /// Microseconds that it took.
+    /// The duration of the stage, in microseconds.
     pub us: u64,
 }
 
-/// The stages of a command's way.
+/// A stage in processing a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum StageName {
-    /// Read, understood, and found to belong here, or to another node.
+    /// The request was read, parsed, and routed to this node or another one.
     Routed,
-    /// Held back because no leader was known, or none took it.
+    /// The request was held because no leader was known or no leader accepted it.
     Held,
-    /// Passed on to the leader, until its answer was here.
+    /// The request was forwarded to the leader. The stage lasts until the response arrives.
     Forwarded,
-    /// Waiting to be packed into an entry.
+    /// The command waited to be batched into a log entry.
     Queued,
-    /// The entry was written to the leader's own log and made durable there.
+    /// The entry was written and synced to the leader's log.
     Appended,
-    /// The entry was replicated until a majority had it.
+    /// The entry was replicated to a quorum.
     Committed,
-    /// The entry waited for those before it to be applied.
+    /// The entry waited for earlier entries to be applied.
     Waited,
-    /// The entry, with all the commands packed into it, was applied.
+    /// The entry was applied, including all commands in its batch.
     Applied,
-    /// The reply found its way back.
+    /// The reply was delivered to the waiting request.
     Answered,
 }
 
@@ -94,7 +97,7 @@ impl StageName {
         StageName::Answered,
     ];
 
-    /// As it stands in JSON.
+    /// Returns the name used in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -111,13 +114,13 @@ impl StageName {
     }
 }
 
-/// `GET /v1/traces`: commands that this node has answered lately.
+/// The response to `GET /v1/traces`: traces of commands that this node recently handled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TraceList {
-    /// The slowest of the last minutes, slowest first.
+    /// The slowest traces of the last few minutes, slowest first.
     pub slowest: Vec<Trace>,
-    /// Those that were asked for, were slow, or were picked by chance, newest first.
+    /// Traces that were explicitly requested, slow or randomly sampled, newest first.
     pub recent: Vec<Trace>,
 }
 

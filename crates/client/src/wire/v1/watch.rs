@@ -7,9 +7,9 @@ use super::{ApplicationInfo, ChangeRecord, Status};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(try_from = "WatchLine")]
 pub struct WatchRecord {
-    /// The node's applied index when it saw this: what to send back as Last-Event-ID.
+    /// The node's applied index when it observed this state. Send it as `Last-Event-ID` to resume.
     pub index: u64,
-    /// What has changed, as it is now.
+    /// The current state of the object that changed.
     #[serde(flatten)]
     pub watched: Watched,
 }
@@ -42,30 +42,30 @@ impl TryFrom<WatchLine> for WatchRecord {
     }
 }
 
-/// What can be watched; `kind` says which it is.
+/// An object that can be watched. In JSON, the `kind` field identifies the variant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Watched {
-    /// The node's role, term, leader, members or level has changed, or it has parked or goes on.
+    /// The node's role, term, leader, members or level changed, or the node parked or resumed.
     Status {
-        /// As `GET /v1/status` gives it.
+        /// The status, as returned by `GET /v1/status`.
         status: Box<Status>,
     },
     /// A change's stage, readiness, blockers or history has changed.
     Change {
-        /// As `GET /v1/changes/{change}` gives it.
+        /// The change, as returned by `GET /v1/changes/{change}`.
         change: Box<ChangeRecord>,
     },
-    /// An application was installed, switched, reverted, or has a change under way.
+    /// An application was installed, switched or reverted, or has a change in progress.
     Application {
-        /// As `GET /v1/apps/{app}` gives it.
+        /// The application, as returned by `GET /v1/apps/{app}`.
         application: Box<ApplicationInfo>,
     },
 }
 
 impl Watched {
-    /// The name of its kind in the API.
+    /// Returns the value of the `kind` field in the API.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {

@@ -22,12 +22,13 @@ use machine::{
 use crate::http::takes::Asked;
 use crate::http::{changes, collections, members, parse, tls};
 
-/// Bytes of a name from the request's path that an entry keeps. The audit stream shows fewer.
+/// The maximum length of a name from the request's path that an entry retains, in bytes. The audit stream shows a
+/// shorter prefix.
 const NAME_KEPT_BYTES_MAX: usize = 320;
 // Truncation must not turn an invalid name into a valid one.
 const _: () = assert!(NAME_KEPT_BYTES_MAX > 2 * NAME_BYTES_MAX);
 
-/// Bytes by which a request to trust certificate authorities may enlarge its entry.
+/// The maximum number of bytes that a request to trust certificate authorities may add to its entry.
 const AUTHORITIES_KEPT_BYTES_MAX: usize = 4 << 10;
 
 /// An operation whose rejection is recorded in the audit stream.

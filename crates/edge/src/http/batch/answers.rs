@@ -15,8 +15,8 @@ use crate::codes::Refusal;
 use crate::http::feed;
 use crate::limits::BATCH_CHUNK_BYTES;
 
-/// The answers to a batch as the body of an HTTP answer. The batch is worked on while somebody reads its answers; when
-/// the client has gone, what is in the log goes on, and nothing more is tried.
+/// The streaming response body of a batch. Polling the body drives the batch. If the client disconnects, commands that
+/// are already in the log still run, but no further attempts are made.
 pub(super) struct Answers {
     course: Option<BoxFuture<'static, ()>>,
     waiting: mpsc::Receiver<Result<BatchAnswer, Refusal>>,
@@ -33,7 +33,8 @@ impl Answers {
         }
     }
 
-    /// Begins to answer with the first outcome that is known, or refuses the batch if none of it was done.
+    /// Starts the response when the first outcome is known. Returns an error if the batch failed before producing any
+    /// result.
     pub async fn response(mut self) -> Result<Response, Refusal> {
         let first = match poll_fn(|context| self.poll_chunk(context)).await {
             Some(first) => first?,
@@ -50,7 +51,7 @@ impl Answers {
         });
         let first = stream::once(async { Ok(first) });
         let chunks = futures::StreamExt::chain(first, rest);
-        // A refusal can only come in the place of the first answer, and the connection is cut if one comes later.
+        // An error response is possible only before the first result. A later error aborts the connection.
         let chunks = futures::TryStreamExt::map_err(chunks, |refusal: Refusal| refusal.0.detail);
         let headers = [
             (header::CONTENT_TYPE, BATCH_MEDIA_TYPE),
@@ -59,7 +60,7 @@ impl Answers {
         Ok((headers, [feed::UNBUFFERED], Body::from_stream(chunks)).into_response())
     }
 
-    /// All answers that are known now, as lines.
+    /// Returns the results that are currently available, as NDJSON lines.
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Refusal>>> {
         let mut chunk = Vec::new();
         loop {
@@ -85,7 +86,7 @@ impl Answers {
                     Poll::Pending => break false,
                 }
             };
-            // What was taken may have made room for the next.
+            // Draining the channel may have unblocked the batch, so poll it again.
             if !ended && chunk.len() > before {
                 continue;
             }

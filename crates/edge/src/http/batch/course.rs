@@ -1,4 +1,5 @@
-//! The way of one batch: here or to the leader, held when there is none, on from where it stopped.
+//! Routing of a batch. The batch runs locally or on the leader, waits while there is no leader, and resumes at the
+//! first command without a result.
 
 use std::sync::Arc;
 
@@ -18,35 +19,35 @@ use crate::forward::{self, BatchForwarded, Forward, To};
 use crate::router::{Router, replaced, too_slow};
 use crate::successor;
 
-/// A batch under way.
+/// A batch in progress.
 pub(super) struct Course {
     api: Arc<Api>,
     batch: Batch,
     request: Forward,
     answers: mpsc::Sender<Result<BatchAnswer, Refusal>>,
-    /// Commands whose outcome was answered: the first of the batch.
+    /// The number of commands whose results have been sent. These commands are always a prefix of the batch.
     done: usize,
 }
 
-/// What became of one command in one attempt.
+/// The outcome of one command in one attempt.
 enum Line {
-    /// It has an outcome.
+    /// The command has a definite outcome.
     Answered(BatchAnswer),
-    /// It may have been applied, or may still be.
+    /// The command may have been applied, or may be applied later.
     Unknown(String),
-    /// It was not applied, nor was any behind it, nor will be: worth trying elsewhere.
+    /// This attempt will apply neither this command nor any later one. They can be retried on another node.
     NotHere,
-    /// The same, and no use trying elsewhere.
+    /// This attempt will apply neither this command nor any later one, and a retry on another node would not help.
     Refused(Refusal),
 }
 
-/// How an attempt ended.
+/// The result of an attempt, for the commands that still have no outcome.
 enum Ended {
-    /// What is not answered was not done, and may be elsewhere.
+    /// The remaining commands were not applied, and can be retried on another node.
     NotHere,
-    /// What is not answered may have been applied, and carries a session.
+    /// The remaining commands may have been applied, but their session makes a retry safe.
     InDoubt(String),
-    /// What is not answered gets this as its answer.
+    /// The remaining commands fail with this error.
     Refused(Refusal),
 }
 
@@ -66,13 +67,13 @@ impl Course {
         }
     }
 
-    /// Works until every command is answered, or the batch is refused as a whole.
+    /// Runs until every command has a result, or the entire batch is rejected.
     pub async fn run(mut self) {
         let Err(refusal) = self.route().await else {
             return;
         };
         if self.done == 0 {
-            // Nobody is there any more if this cannot be sent.
+            // A send error means that the client has disconnected.
             let _ = self.answers.send(Err(refusal)).await;
             return;
         }
@@ -85,7 +86,7 @@ impl Course {
         self.done == self.batch.commands.len()
     }
 
-    /// Answers the next command, whose line it is.
+    /// Sends the result of the next command, with that command's line number.
     async fn answer(&mut self, answer: BatchAnswer) {
         self.done += 1;
         let line = self.done as u64;
@@ -131,7 +132,8 @@ impl Course {
                 return Ok(());
             }
             if self.done > before {
-                // Patience and doubt were those of commands that are answered now.
+                // Reset the retry state, because its deadline and any unknown outcome belonged to commands that are now
+                // complete.
                 course = router.begin();
             }
             match ended {
@@ -140,7 +142,7 @@ impl Course {
                 Ended::Refused(refusal) => return Err(course.refuse(refusal)),
             }
             if self.request.from_peer {
-                // The node that passed it on knows what it has and has not got an answer to, and goes on.
+                // The forwarding node tracks which results it has received, and retries the rest itself.
                 let refusal = router.not_leader(leader);
                 return Err(course.refuse(refusal));
             }
@@ -154,7 +156,7 @@ impl Course {
         rest.iter().map(|command| command.line.len() + 1).sum()
     }
 
-    /// Tries what is not answered at this node.
+    /// Submits the remaining commands on this node.
     async fn try_here(&mut self, api: &Api) -> Ended {
         let rest = &self.batch.commands[self.done..];
         let requests: Vec<Request> = rest.iter().map(|command| command.request.clone()).collect();
@@ -163,7 +165,7 @@ impl Course {
         self.take(api, lines.boxed()).await
     }
 
-    /// Tries what is not answered at the leader, over the connection that there is.
+    /// Submits the remaining commands to the leader over the existing peer connection.
     async fn pass_on(&mut self, api: &Api, leader: NodeId) -> Ended {
         let rest = &self.batch.commands[self.done..];
         let requests: Vec<Request> = rest.iter().map(|command| command.request.clone()).collect();
@@ -172,7 +174,8 @@ impl Course {
         self.take(api, lines).await
     }
 
-    /// The same as the HTTP request that it came as, where it cannot go by that connection ([`Router::passes`]).
+    /// Forwards the remaining commands as an HTTP request, for cases in which the peer connection cannot be used
+    /// ([`Router::passes`]).
     async fn forward(&mut self, api: &Api, leader: Option<NodeId>, to: (To, &str)) -> Ended {
         let rest = &self.batch.commands[self.done..];
         let mut body = Vec::with_capacity(self.rest_bytes());
@@ -201,7 +204,7 @@ impl Course {
         }
     }
 
-    /// Answers commands from the lines of one attempt, as far as they have an outcome.
+    /// Consumes the outcomes of one attempt, and sends the results that are final.
     async fn take(&mut self, api: &Api, mut lines: BoxStream<'_, Line>) -> Ended {
         let limit = api.limits.request_time_max;
         let mut doubt: Option<String> = None;
@@ -212,7 +215,7 @@ impl Course {
                 Err(_) => return Ended::Refused(too_slow(limit)),
             };
             match line {
-                // It is asked for once more, behind the one in doubt.
+                // The retry starts at the earlier command with an unknown outcome, and returns this result again.
                 Line::Answered(_) if self.batch.repeatable && doubt.is_some() => {}
                 Line::Answered(answer) => self.answer(answer).await,
                 Line::Unknown(why) => {
@@ -222,7 +225,7 @@ impl Course {
                     doubt.get_or_insert(why);
                 }
                 Line::NotHere | Line::Refused(_) if self.batch.repeatable && doubt.is_some() => break,
-                // To do it now could put it before one that may still be applied.
+                // A retry now could apply this command before an earlier one that may still be applied.
                 Line::NotHere | Line::Refused(_) if doubt.is_some() => return Ended::Refused(behind_doubt()),
                 Line::NotHere => return Ended::NotHere,
                 Line::Refused(refusal) => return Ended::Refused(refusal),
@@ -275,7 +278,7 @@ fn read_reply(answered: Result<Reply, SubmitError>) -> Line {
     })
 }
 
-/// Answers from a node that leads; none come any more once another one does.
+/// Streams the leader's replies. Once the leader is replaced, all remaining outcomes are unknown.
 fn lines_while_leading<'a>(
     pending: Vec<Pending<'a, Result<Reply, SubmitError>>>,
     (router, leader, repeatable): (&'a Router, NodeId, bool),
@@ -293,7 +296,7 @@ fn lines_while_leading<'a>(
     .boxed()
 }
 
-/// The leader's answers to `count` commands; those that did not come are unknown.
+/// Streams the leader's HTTP results for `count` commands. Missing results have an unknown outcome.
 fn lines_of_leader(
     lines: Lines,
     count: usize,
@@ -323,7 +326,7 @@ fn read_line(line: &[u8]) -> Line {
         Ok(answer) => answer,
         Err(error) => return Line::Unknown(format!("the leader's answer could not be read ({error})")),
     };
-    // An entry decided it: nothing more is to be said.
+    // A result with a log index or without an error code is final.
     let Some(code) = answer.code.filter(|_| answer.index.is_none()) else {
         return Line::Answered(answer);
     };

@@ -1,10 +1,12 @@
-//! `POST /v1/apps/{app}/commands`: many commands in one request, answered line by line.
+//! `POST /v1/apps/{app}/commands`: a batch of commands in one request, with one result line per command.
 //!
-//! The batch is read whole before anything is submitted, so that a line that cannot be read refuses all of it. Then all
-//! of its commands are under way together, in order, and so are packed into few entries. It is no transaction: each
-//! command has an outcome of its own. Their order is kept all the same: of one batch, what is ever applied is always
-//! the first of it ([`machine::Commands::submit_in_order`]), and what of it is tried again, after a leader was lost,
-//! begins where nothing is in doubt, or carries the session that makes a repeat harmless.
+//! The entire batch is parsed before anything is submitted, so one invalid line rejects all of it. The commands are
+//! then submitted together and in order, so they need few log entries. A batch is not a transaction: each command has
+//! its own outcome.
+//!
+//! Invariant: the applied commands are always a prefix of the batch ([`machine::Commands::submit_in_order`]). After a
+//! leader failure, the remaining commands are retried only if no earlier outcome is unknown, or if the batch has a
+//! session that makes retries idempotent.
 
 mod answers;
 mod course;
@@ -32,14 +34,14 @@ problems!(BatchProblems: WRITE, &[Code::UnknownApplication]);
 
 /// Submit a batch of commands
 ///
-/// Each line is one command; the answers come as lines in the same order, as they are known. A line that cannot be read
-/// refuses the whole batch, and nothing is done. After that each command has an outcome of its own: `applied`,
-/// `refused` (the application declined it), `failed` (it could not be run; `code` says why) or `unknown` (it may have
-/// been applied). One that is refused or fails does not stop those behind it.
+/// Each line is one command. The results are streamed as lines in the same order, as soon as they are known. If any
+/// line is invalid, the entire batch is rejected and has no effect. Otherwise, each command has its own outcome:
+/// `applied`, `refused` (the application declined it), `failed` (it could not be run; `code` gives the reason) or
+/// `unknown` (it may have been applied). A refused or failed command does not stop later commands.
 ///
-/// The commands are applied in the order of their lines, and never with a gap: whatever breaks, those that were ever
-/// applied are the first of the batch. With a session, the n-th command (from 1) has the sequence `Seachange-Sequence`
-/// + n - 1: the whole batch can be sent again, and what was applied then gives its first answer.
+/// Commands are applied in line order and without gaps: after any failure, the applied commands are a prefix of the
+/// batch. With a session, the n-th command (counted from 1) has the sequence number `Seachange-Sequence` + n - 1. The
+/// entire batch can then be retried, and commands that were already applied return their original replies.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/commands", tag = "commands", operation_id = "submit_batch",
     params(

@@ -9,22 +9,22 @@ use machine::{Caller, Claim, Request, Sequence};
 use crate::codes::Refusal;
 use crate::limits::BATCH_COMMANDS_MAX;
 
-/// A batch that was read whole.
+/// A fully parsed batch.
 pub(super) struct Batch {
-    /// Its commands, in order.
+    /// The commands, in order.
     pub commands: Vec<Command>,
-    /// Whether they carry a session: to do them twice is then the same as to do them once.
+    /// Whether the commands have a session, which makes retries idempotent.
     pub repeatable: bool,
 }
 
 /// One command of a batch.
 pub(super) struct Command {
     pub request: Request,
-    /// The line as it came, without its end.
+    /// The original line, without its newline.
     pub line: Bytes,
 }
 
-/// Reads the lines of a batch; `first` is the claim of its first command.
+/// Parses the lines of a batch. `first` is the idempotency key of the first command.
 pub(super) fn batch(
     application: &str,
     first: Option<Claim>,
@@ -33,7 +33,7 @@ pub(super) fn batch(
 ) -> Result<Batch, Refusal> {
     // Splitting stops just past the limit, so that a body of line breaks cannot allocate 16 times its size.
     let mut lines: Vec<&[u8]> = body.splitn(BATCH_COMMANDS_MAX + 2, |byte| *byte == b'\n').collect();
-    // The last line may have an end of its own.
+    // Allow a trailing newline.
     if lines.last().is_some_and(|last| last.trim_ascii().is_empty()) {
         lines.pop();
     }
@@ -68,7 +68,7 @@ pub(super) fn batch(
     })
 }
 
-/// A batch's n-th command is the n-th after the sequence of its first.
+/// Returns the idempotency key of the command at a zero-based position. Sequence numbers are consecutive from `first`.
 fn claim_at(first: Option<Claim>, place: usize) -> Result<Option<Claim>, Refusal> {
     let Some(first) = first else {
         return Ok(None);
@@ -90,7 +90,7 @@ fn read(application: &str, claim: Option<Claim>, line: &[u8]) -> Result<Request,
     }
     let command: BatchCommand = serde_json::from_slice(line).map_err(|error| {
         let (column, text) = (error.column(), error.to_string());
-        // The reader counts lines too, and would call each of ours the first.
+        // Drop the parser's line number, which is always 1 because each line is parsed separately.
         let what = text.split(" at line ").next().unwrap_or_default();
         format!("it is no command, {{\"command\", \"version\", \"payload\"}}: {what}, at column {column}")
     })?;

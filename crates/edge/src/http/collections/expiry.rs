@@ -1,10 +1,10 @@
 //! Changes of a collection's expiry rules, and their effect on existing documents.
 //!
-//! Beside the rules of each collection, the manifest's configuration has two kinds of member for expiry:
+//! In addition to each collection's rules, the manifest's configuration has two kinds of member for expiry:
 //!
 //! - `/timers` lists timers that are set when the version becomes active. They update existing documents page by page.
-//! - `/former/COLLECTION` lists earlier values of `expire_after_ms`. The module needs them to tell which expiry times of rows
-//!   written by 0.2.0 came from a rule.
+//! - `/former/COLLECTION` lists earlier values of `expire_after_ms`. The module needs them to tell which expiry times
+//!   of rows written by 0.2.0 came from a rule.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
 
 const EXPIRE_AFTER: &str = "expire_after_ms";
-/// Former rules that are retained per collection.
+/// The maximum number of former rules that are retained per collection.
 const FORMER_MAX: usize = 16;
 
 /// The effect of a change of `expire_after_ms` on existing documents, counted before the change.

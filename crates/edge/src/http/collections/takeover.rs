@@ -12,11 +12,11 @@ use crate::http::{Api, coming, served};
 
 /// A collection of the source cluster whose documents are copied unchanged.
 pub(in crate::http) struct Followed {
-    /// Its name at the source.
+    /// The collection's name in the source cluster.
     pub from: String,
-    /// Its name in this cluster.
+    /// The collection's name in this cluster.
     pub to: String,
-    /// Its rules at the source.
+    /// The collection's rules in the source cluster.
     pub rules: CollectionRules,
 }
 

@@ -16,7 +16,7 @@ use crate::http::collections::{APPLICATION, HISTORY};
 use crate::http::cursor::{self, Range};
 use crate::http::{Api, tables};
 
-/// Hexadecimal digits of the version number at the end of a key.
+/// The number of hexadecimal digits in the version number at the end of a key.
 const VERSION_DIGITS: usize = 16;
 
 /// Returns the common prefix of the keys of a document's versions, as `apps/documents/src/versions.rs` writes them. The
@@ -47,7 +47,7 @@ pub(super) async fn read_earlier(
 
 /// One page of a document's earlier versions.
 pub(super) struct Page {
-    /// Newest first.
+    /// The versions, newest first.
     pub documents: Vec<Document>,
     pub next: Option<String>,
 }

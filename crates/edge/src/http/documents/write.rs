@@ -81,7 +81,7 @@ fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> R
         write,
         value,
     });
-    // Not through a `Value`: documents stay as they were given.
+    // Serialize directly instead of through a `Value`, so that documents retain their original formatting.
     let payload = serde_json::to_vec(&Writes {
         writes: writes.collect(),
     });

@@ -13,7 +13,7 @@ use crate::http::migrations::other_cluster;
 /// Proposes a handover step with `propose`, unless the destination would lose timers.
 ///
 /// # Errors
-/// The step was not decided, or the destination's level could not be read.
+/// Returns an error if the proposal fails or the destination's level cannot be read.
 pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, SubmitError>>>(
     api: &Api,
     asked: HandOver,

@@ -15,17 +15,18 @@ use crate::http::migrations::other_cluster;
 /// The result of checking a request against the receiver's own state.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Propose it under this change id.
+    /// Propose the request with this change id.
     Accept(ChangeId),
     Reject,
     /// The change id is not newer than a completed takeover. Only a sender that lost log entries can use such an id again.
     AskSender,
 }
 
-/// Returns the entry to propose, or the refusal of a stale request. `known_fence` is the `fence` field of the request.
+/// Returns the entry to propose, or the rejection of a stale request. `known_fence` is the `fence` field of the
+/// request.
 ///
 /// # Errors
-/// This node is not a confirmed leader, or the sender could not be asked.
+/// Returns an error if this node is not a confirmed leader, or if the sender cannot be queried.
 pub(super) async fn check(
     api: &Api,
     asked: &HandOver,

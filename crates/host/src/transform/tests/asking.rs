@@ -1,13 +1,13 @@
-//! Asking the module by hand: what is refused, and why, in parts.
+//! Helpers that call the module directly and decode its refusals.
 
 use bytes::Bytes;
 use machine::{Call, CallOutcome, Misuse, TRANSFORM, Trap, limits};
 
-/// What the query takes: `u32 length of the program` (little-endian), the program, and the document, which is the rest. The
-/// guest's half is `apps/transform/src/payload.rs`.
+/// Builds the query payload: the length of the program as a little-endian `u32`, the program, and the document. The
+/// guest decodes it in `apps/transform/src/payload.rs`.
 ///
 /// # Panics
-/// The program has 4 GiB or more, which nothing that reached a node has.
+/// Panics if the program is 4 GiB or larger, which a node's size limits rule out.
 pub(super) fn payload(program: &str, document: &[u8]) -> Vec<u8> {
     let length = u32::try_from(program.len()).expect("a program is far below 4 GiB");
     let mut payload = Vec::with_capacity(size_of::<u32>() + program.len() + document.len());
@@ -17,7 +17,7 @@ pub(super) fn payload(program: &str, document: &[u8]) -> Vec<u8> {
     payload
 }
 
-/// The call that runs a [`payload`].
+/// Returns the call that runs a [`payload`].
 pub(super) fn call(payload: &[u8]) -> Call<'_> {
     Call::Query {
         query: TRANSFORM,
@@ -25,23 +25,24 @@ pub(super) fn call(payload: &[u8]) -> Call<'_> {
     }
 }
 
-/// Why there is no document; the same on every node.
+/// The reason that a transform produced no document. It is the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Error {
-    /// The program is none, failed on this document, or did not come to one document, or the document is no JSON.
+    /// The program is invalid, failed on this document or did not produce exactly one result, or the document is not
+    /// JSON.
     #[error("{reason}")]
     Refused {
-        /// Stable: `bad_program`, `bad_document`, `program_failed`, `not_one_result` or `result_not_json`.
+        /// A stable code: `bad_program`, `bad_document`, `program_failed`, `not_one_result` or `result_not_json`.
         code: String,
-        /// For people.
+        /// A human-readable message.
         reason: String,
     },
-    /// It came to one of its limits.
+    /// The program exceeded a resource limit.
     #[error("{}", of_trap(.0))]
     Trapped(Trap),
 }
 
-/// What a [`call`] came to: the document, as JSON without blanks.
+/// Returns the document that a [`call`] produced, as compact JSON.
 ///
 /// # Errors
 /// See [`Error`].

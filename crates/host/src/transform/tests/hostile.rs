@@ -1,10 +1,11 @@
-//! Programs and documents that would take a process with them: each ends within its limits, and the next one runs.
+//! Programs and documents that would crash or hang a native process. Each must stop within its limits, and must not
+//! affect the next transform.
 
 use machine::Trap;
 
 use super::{Error, Fixture, payload, refused};
 
-/// How it ends, which must not depend on anything but program and document.
+/// Returns the trap that stops the program, and asserts that it is deterministic.
 fn end(program: &str, document: &[u8]) -> Trap {
     let mut fixture = Fixture::new();
     let mut end = || match fixture.call(&payload(program, document)) {
@@ -83,7 +84,7 @@ fn an_expression_that_would_grow_without_end_is_refused() {
 
 #[test]
 fn a_document_that_an_application_can_read_is_not_too_deep() {
-    // What an application's own reader takes nests 128 deep at most.
+    // An application's own JSON parser accepts at most 128 levels of nesting.
     let document = ["[".repeat(128), "]".repeat(128)].concat();
     let mut fixture = Fixture::new();
     assert_eq!(fixture.given(".", &document).0, document);

@@ -1,4 +1,4 @@
-//! How numbers come through.
+//! The precision and formatting of numbers in transforms.
 
 use super::check;
 

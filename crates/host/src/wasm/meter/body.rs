@@ -1,4 +1,4 @@
-//! One function's body, with the meter written into it.
+//! Instrumentation of one function body.
 
 use wasm_encoder::reencode::Reencode;
 use wasm_encoder::{BlockType, Encode, Function, Instruction, ValType};
@@ -10,12 +10,12 @@ use super::emit::Layout;
 use super::guest::{Guest, at_most};
 use super::policy::Policy;
 
-/// The locals of one function that an engine takes beside those of the meter.
+/// The engine's limit on locals per function, minus the meter's three locals.
 const ENGINE_LOCALS_MAX: u32 = 50_000 - 3;
-/// The bytes of one function's body that an engine takes.
+/// The engine's limit on the size of a function body, in bytes.
 const ENGINE_FUNCTION_BYTES_MAX: u64 = 7_654_321;
 
-/// Writes the meter into the body of a function of type `type_index`.
+/// Instruments the body of a function of type `type_index`.
 pub(super) fn function(
     guest: &Guest,
     layout: Layout,
@@ -51,7 +51,7 @@ pub(super) fn function(
     Ok(function)
 }
 
-/// How a basic block is entered, and so what its charge looks like.
+/// The way that a basic block is entered, which determines how it is charged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Head {
     /// The function's first block: its charge is part of the prologue.
@@ -67,31 +67,32 @@ struct Body<'g> {
     layout: Layout,
     /// The local that caches the remaining fuel.
     fuel: u32,
-    /// The local with what remains of the depth below this frame.
+    /// The local that holds the depth remaining for this frame's callees.
     depth: u32,
     /// The local for a bulk instruction's operand.
     scratch: u32,
-    /// Blocks that are finished, without the prologue.
+    /// The encoded finished blocks, without the prologue.
     done: Vec<u8>,
     /// The instructions of the current block.
     block: Vec<u8>,
     head: Head,
-    /// The fuel that the current block costs so far.
+    /// The fuel cost of the current block so far.
     cost: u64,
-    /// The fuel that the first block costs, once it is finished.
+    /// The fuel cost of the first block, set when that block is finished.
     entry_cost: u64,
-    /// Blocks, loops and ifs that are open.
+    /// The number of open `block`, `loop` and `if` constructs.
     nesting: u32,
-    /// In unreachable code: how many blocks were opened in it. Unreachable code is left out.
+    /// `Some` while in unreachable code, with the number of blocks opened inside it. Unreachable code is omitted from
+    /// the output.
     unreachable: Option<u32>,
-    /// Whether the global is known to hold what the local holds.
+    /// Whether the fuel global is known to equal the fuel local.
     flushed: bool,
-    /// Values counted for the frame's depth cost.
+    /// The number of values counted towards the frame's depth cost.
     values: u64,
 }
 
 impl<'g> Body<'g> {
-    /// The locals of the meter, in the order of their indexes: fuel, depth, scratch.
+    /// The meter's locals, in index order: fuel, depth, scratch.
     const LOCALS: [(u32, ValType); 2] = [(1, ValType::I64), (2, ValType::I32)];
 
     fn new(guest: &'g Guest<'g>, layout: Layout, params: u32, locals: u32) -> Self {
@@ -159,7 +160,7 @@ impl<'g> Body<'g> {
         }
     }
 
-    /// In unreachable code: whether this instruction still belongs to it.
+    /// Tracks nesting in unreachable code, and returns whether `operator` is still unreachable.
     fn skips(&mut self, operator: &Operator) -> bool {
         let opened = self.unreachable.unwrap_or(0);
         self.unreachable = match operator {
@@ -188,7 +189,7 @@ impl<'g> Body<'g> {
         self.copy_and_seal(operator, Head::Plain)
     }
 
-    /// Whether a branch may leave the function.
+    /// Returns whether a branch may exit the function.
     fn leaves(&self, operator: &Operator) -> Result<bool, Error> {
         Ok(match operator {
             Operator::Return => true,
@@ -220,7 +221,7 @@ impl<'g> Body<'g> {
         Ok(())
     }
 
-    /// Charges for the length on top of the stack, and checks, before the instruction runs.
+    /// Charges for the length on top of the stack, and checks the fuel, before the instruction runs.
     fn charge_operand(&mut self, rate: Rate) {
         let shift = rate.shift_left();
         let scale = if shift < 0 {
@@ -243,7 +244,7 @@ impl<'g> Body<'g> {
         self.flushed = false;
     }
 
-    /// Makes the global hold what the local holds.
+    /// Writes the fuel local to the global, unless they are already equal.
     fn flush(&mut self) {
         if !self.flushed {
             self.put(&[
@@ -254,7 +255,7 @@ impl<'g> Body<'g> {
         }
     }
 
-    /// Traps if the fuel on top of the stack, which is also in the local, is negative.
+    /// Returns instructions that trap if the fuel on top of the stack, which is also in the local, is negative.
     fn out_of_fuel_check(&self) -> [Instruction<'static>; 7] {
         [
             Instruction::I64Const(0),
@@ -285,7 +286,7 @@ impl<'g> Body<'g> {
             .for_each(|instruction| instruction.encode(&mut self.block));
     }
 
-    /// Ends the current block: its charge is now known and goes before its instructions.
+    /// Finishes the current block. Its cost is now known, so the charge is emitted before its instructions.
     fn seal(&mut self, next: Head) {
         let charge = Instruction::I64Const(self.cost as i64);
         let get = Instruction::LocalGet(self.fuel);
@@ -306,7 +307,7 @@ impl<'g> Body<'g> {
         self.flushed = false;
     }
 
-    /// The values that the instruction can add to the frame.
+    /// Returns the number of values that the instruction can add to the frame.
     fn values_of(&self, operator: &Operator) -> Result<u64, Error> {
         let type_index = match operator {
             Operator::Call { function_index } => self.guest.function_type_index(*function_index)?,
@@ -322,7 +323,7 @@ impl<'g> Body<'g> {
         Ok(1 + (ty.params().len() + ty.results().len()) as u64)
     }
 
-    /// The whole body: the prologue, which needs the sum of the frame, and the blocks.
+    /// Returns the complete body. The prologue is generated last, because it needs the frame's total size.
     fn finish(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.done.len() + 64);
         let depth_check = [

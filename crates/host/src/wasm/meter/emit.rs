@@ -1,4 +1,5 @@
-//! The new module: the guest's sections renumbered, with the meter's globals, exports and wrappers appended.
+//! Emits the instrumented module: the guest's sections with renumbered functions, plus the meter's globals, exports and
+//! wrappers.
 
 use std::convert::Infallible;
 
@@ -13,11 +14,11 @@ use super::guest::{Guest, Import};
 use super::policy::Policy;
 use super::{BUDGET_GLOBAL, DEPTH_GLOBAL, Error, START_EXPORT, body};
 
-/// Where things lie in the new module. Imports and defined functions keep their indexes, wrappers come after them, and
-/// whatever named an import now names its wrapper.
+/// The index layout of the instrumented module. Imports and defined functions keep their indexes, the wrappers follow
+/// them, and every reference to an import is redirected to its wrapper.
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
-    /// How many functions are imported; their indexes come first.
+    /// The number of imported functions, whose indexes come first.
     imports: u32,
     /// The index of the first import's wrapper.
     wrappers: u32,
@@ -39,7 +40,7 @@ impl Layout {
         }
     }
 
-    /// Whether the guest's function is an import.
+    /// Returns whether the guest's function index refers to an import.
     pub(super) fn is_import(&self, function: u32) -> bool {
         function < self.imports
     }
@@ -173,7 +174,7 @@ fn code(guest: &Guest, policy: &Policy, layout: &Layout) -> Result<CodeSection, 
     Ok(section)
 }
 
-/// A function of the import's type that charges for the call, checks, and calls it.
+/// Returns a function with the import's type that charges for the call, checks the fuel, and calls the import.
 fn wrapper(layout: &Layout, import: &Import, index: u32) -> Function {
     let params = import.allowed.params.len() as u32;
     let fuel = params;

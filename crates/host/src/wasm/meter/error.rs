@@ -1,12 +1,12 @@
-//! Why a module was refused.
+//! Module validation errors.
 
-/// Why a module was refused; one variant for each kind of refusal.
+/// The reason that a module was rejected.
 ///
-/// The texts are for people. They quote the parser, whose words change between versions, so a replicated reply carries
-/// [`Error::code`] instead.
+/// The messages are for humans. They quote the parser, whose wording changes between versions, so a replicated reply
+/// contains [`Error::code`] instead.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The bytes do not begin as a WebAssembly module does.
+    /// The bytes do not start with a WebAssembly header.
     #[error(
         "these bytes are not a WebAssembly module (they do not begin with \\0asm and version 1): send the .wasm file of a core module as the compiler wrote it"
     )]
@@ -16,28 +16,28 @@ pub enum Error {
         "this is a WebAssembly component, and applications are core modules: build for wasm32-unknown-unknown and leave out the step that makes a component"
     )]
     Component,
-    /// The module breaks a rule of WebAssembly itself.
+    /// The module violates the WebAssembly specification.
     #[error(
         "the module is not valid WebAssembly (at byte {offset}: {reason}): it was damaged on the way or its compiler is at fault; build it again"
     )]
     Invalid {
-        /// Where, in bytes from the start of the module.
+        /// The byte offset of the error in the module.
         offset: usize,
-        /// The parser's words.
+        /// The parser's message.
         reason: String,
     },
-    /// The module uses a feature that replicas are not sure to agree on or the meter does not know.
+    /// The module uses a feature that may be nondeterministic, or that the meter does not support.
     #[error(
         "the module uses {feature}, which applications may not use because every replica must get the same result at a known cost (at byte {offset}: {reason}): {advice}"
     )]
     FeatureNotAllowed {
         /// The feature's name.
         feature: &'static str,
-        /// Where, in bytes from the start of the module.
+        /// The byte offset of the first use in the module.
         offset: usize,
-        /// The parser's words.
+        /// The parser's message.
         reason: String,
-        /// What to change in the build.
+        /// Instructions for building without the feature.
         advice: &'static str,
     },
     /// The module as a whole is too large.
@@ -45,24 +45,24 @@ pub enum Error {
         "the module has {bytes} bytes and the limit is {limit}: strip debug information, build for size, or split the application"
     )]
     ModuleTooLarge {
-        /// Its size.
+        /// The module's size in bytes.
         bytes: usize,
         /// The policy's limit.
         limit: usize,
     },
-    /// The module has too many or too large parts of some kind.
+    /// The module exceeds a limit on the number or size of its parts.
     #[error(
         "the module has {found} {what} and the limit is {limit}, which keeps compiling it quick on every node: split the code up, or build for size"
     )]
     TooMany {
-        /// What was counted, as in "locals in one function".
+        /// A description of the counted items, such as "locals in one function".
         what: &'static str,
-        /// How many there are.
+        /// The actual count.
         found: u64,
         /// The policy's limit.
         limit: u64,
     },
-    /// An import that no host function answers to.
+    /// An import that is not a host function.
     #[error(
         "the module imports {module}.{name}, which the host does not offer: import only the functions of the application interface (a wasi or env import usually comes from a library that expects an operating system)"
     )]
@@ -81,10 +81,10 @@ pub enum Error {
         module: String,
         /// The import's name.
         name: String,
-        /// What it is.
+        /// The kind of the import.
         kind: &'static str,
     },
-    /// An allowed import, declared with another type.
+    /// An allowed import that is declared with the wrong type.
     #[error(
         "the module imports {module}.{name} with type {found} and the host offers it with type {expected}: use the declarations of the interface version you import"
     )]
@@ -98,24 +98,24 @@ pub enum Error {
         /// The module's type.
         found: String,
     },
-    /// A function that must be exported is not.
+    /// A required function is not exported.
     #[error(
         "the module does not export the function {name} of type {expected}, which the host calls: export it under exactly this name"
     )]
     ExportMissing {
         /// The export's name.
         name: &'static str,
-        /// The type it should have.
+        /// The required type.
         expected: String,
     },
-    /// A required export is there with another type, or is no function.
+    /// A required export has the wrong type, or is not a function.
     #[error("the module exports {name} as {found} and the host calls it as {expected}: change its declaration")]
     ExportType {
         /// The export's name.
         name: &'static str,
-        /// The type it should have.
+        /// The required type.
         expected: String,
-        /// The type it has.
+        /// The actual type.
         found: String,
     },
     /// No memory is exported under the name `memory`.
@@ -123,7 +123,7 @@ pub enum Error {
         "the module does not export its memory under the name memory, through which the host passes data: export it (compilers do so unless told otherwise)"
     )]
     MemoryNotExported,
-    /// An export takes a name of the meter's.
+    /// An export uses a name that is reserved for the meter.
     #[error("the module exports {name}, and names that begin with seachange: belong to the host: rename the export")]
     ReservedExport {
         /// The export's name.
@@ -149,18 +149,18 @@ pub enum Error {
         /// The policy's limit.
         limit: u32,
     },
-    /// The rewritten module would be invalid. No guest should be able to cause it.
+    /// The instrumented module would be invalid. No guest should be able to cause this.
     #[error(
         "the meter could not rewrite the module ({reason}): this is a defect of the host; report it with the module, and keep running the version before"
     )]
     Defect {
-        /// What went wrong.
+        /// A description of the failure.
         reason: String,
     },
 }
 
 impl Error {
-    /// The refusal's number in replicated replies; never reused.
+    /// Returns the error's numeric code for replicated replies. Codes are never reused.
     pub fn code(&self) -> u16 {
         match self {
             Error::NotWasm => 1,
@@ -203,7 +203,7 @@ impl From<wasm_encoder::reencode::Error> for Error {
     }
 }
 
-/// A text from the guest, cut to what a log line bears.
+/// Truncates a guest-provided string to a length that is suitable for a log line.
 pub(super) fn quoted(text: &str) -> String {
     const CHARS_MAX: usize = 200;
     match text.char_indices().nth(CHARS_MAX) {

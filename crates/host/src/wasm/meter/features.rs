@@ -1,10 +1,12 @@
-//! The WebAssembly features that guests may use, and what to tell those that use others.
+//! The WebAssembly features that guests may use, and advice for modules that use others.
 
 use wasmparser::WasmFeatures;
 
-/// What a guest may use: what compilers emit by default, and nothing whose result or cost could differ.
+/// The features that a guest may use. They cover what compilers emit by default, and nothing whose result or cost could
+/// differ between nodes.
 ///
-/// Of reference types only the long form of a table's index, which LLVM writes in every `call_indirect`.
+/// Of the reference types proposal, only the long encoding of a table index is allowed, because LLVM emits it in every
+/// `call_indirect`.
 pub(super) const FEATURES: WasmFeatures = WasmFeatures::FLOATS
     .union(WasmFeatures::MUTABLE_GLOBAL)
     .union(WasmFeatures::SIGN_EXTENSION)
@@ -13,7 +15,7 @@ pub(super) const FEATURES: WasmFeatures = WasmFeatures::FLOATS
     .union(WasmFeatures::MULTI_VALUE)
     .union(WasmFeatures::CALL_INDIRECT_OVERLONG);
 
-/// Features that are refused, by name, with the way to build without them.
+/// Rejected features, each with its name and instructions for building without it.
 const ADVICE: &[(WasmFeatures, &str, &str)] = &[
     (WasmFeatures::SIMD, "SIMD", "build without the target feature simd128"),
     (
@@ -83,7 +85,7 @@ const ADVICE: &[(WasmFeatures, &str, &str)] = &[
     ),
 ];
 
-/// A feature's name, and how to build without it.
+/// Returns a feature's name, and instructions for building without it.
 pub(super) fn describe(feature: WasmFeatures) -> (&'static str, &'static str) {
     let known = ADVICE.iter().find(|(known, ..)| feature.intersects(*known));
     known.map_or(

@@ -1,4 +1,4 @@
-//! A guest module as it was uploaded, read and found to be within the rules.
+//! Parsing and validation of an uploaded guest module.
 
 use wasmparser::{
     CompositeInnerType, DataSectionReader, ElementSectionReader, ExportSectionReader, ExternalKind, FuncType,
@@ -19,7 +19,7 @@ pub(super) struct Import<'a> {
     pub(super) allowed: AllowedImport,
 }
 
-/// A valid module, taken apart. Sections that are absent are `None`; custom sections are left out.
+/// A validated module, split into sections. Absent sections are `None`, and custom sections are dropped.
 #[derive(Default)]
 pub(super) struct Guest<'a> {
     pub(super) types: Vec<FuncType>,
@@ -39,7 +39,8 @@ pub(super) struct Guest<'a> {
 }
 
 impl<'a> Guest<'a> {
-    /// Validates the module and reads it, refusing whatever is above a limit of `policy` or not among `imports`.
+    /// Validates and parses a module. Rejects it if it exceeds a limit of `policy`, or has an import that is not in
+    /// `imports`.
     pub(super) fn read(module: &'a [u8], policy: &Policy, imports: &[AllowedImport]) -> Result<Self, Error> {
         if module.len() > policy.module_bytes_max {
             return Err(Error::ModuleTooLarge {
@@ -99,8 +100,8 @@ impl<'a> Guest<'a> {
                 self.bodies.push(body);
             }
             Payload::DataSection(section) => self.data = Some(section),
-            // Names, debug information and other custom sections are dropped; the rest of a payload's kinds carry nothing
-            // or cannot occur in a module that was found valid.
+            // Names, debug information and other custom sections are dropped. The remaining payload kinds either carry
+            // no data or cannot occur in a validated module.
             _ => {}
         }
         Ok(())
@@ -176,7 +177,8 @@ impl<'a> Guest<'a> {
         })
     }
 
-    /// Refuses a module that lacks a required export, has one with another type, or takes a name of the meter's.
+    /// Rejects a module that lacks a required export, has one with the wrong type, or exports a name reserved for the
+    /// meter.
     pub(super) fn check_exports(&self, required: &[RequiredExport]) -> Result<(), Error> {
         let exports: Vec<wasmparser::Export> = match &self.exports {
             Some(section) => section.clone().into_iter().collect::<Result<_, _>>()?,
@@ -225,7 +227,7 @@ impl<'a> Guest<'a> {
         Ok(())
     }
 
-    /// The type index of a function, imported or defined.
+    /// Returns the type index of an imported or defined function.
     pub(super) fn function_type_index(&self, function: u32) -> Result<u32, Error> {
         let index = function as usize;
         match index.checked_sub(self.imports.len()) {
@@ -237,7 +239,7 @@ impl<'a> Guest<'a> {
         })
     }
 
-    /// The function type at an index.
+    /// Returns the function type at `type_index`.
     pub(super) fn func_type(&self, type_index: u32) -> Result<&FuncType, Error> {
         self.types.get(type_index as usize).ok_or_else(|| Error::Defect {
             reason: format!("type {type_index} is named and does not exist"),
@@ -245,7 +247,8 @@ impl<'a> Guest<'a> {
     }
 }
 
-/// Validates what the meter wrote. A failure is a defect of the meter, caught here instead of at the next node.
+/// Validates the instrumented module. A failure is a bug in the meter, which this check catches before another node
+/// encounters it.
 pub(super) fn validate_output(module: &[u8]) -> Result<(), Error> {
     match Validator::new_with_features(FEATURES).validate_all(module) {
         Ok(_) => Ok(()),
@@ -263,13 +266,13 @@ fn check_header(module: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// Refuses a section that says it has more things than bytes. The validator makes room for as many as are said, up to a
-/// million, before it looks at the first.
+/// Rejects a section that declares more items than it has bytes. The validator preallocates space for the declared
+/// count, up to a million items, before it reads the first one.
 fn check_counts(module: &[u8]) -> Result<(), Error> {
     let mut parser = Parser::new(0);
     parser.set_features(FEATURES);
     for payload in parser.parse_all(module) {
-        // What cannot even be parsed is the validator's to name.
+        // Leave parse errors for the validator to report.
         let Ok(payload) = payload else { return Ok(()) };
         let (count, range) = match payload {
             Payload::TypeSection(section) => (section.count(), section.range()),
@@ -282,7 +285,7 @@ fn check_counts(module: &[u8]) -> Result<(), Error> {
             Payload::ExportSection(section) => (section.count(), section.range()),
             Payload::ElementSection(section) => (section.count(), section.range()),
             Payload::DataSection(section) => (section.count(), section.range()),
-            // For nothing else is room made ahead.
+            // The validator does not preallocate for other sections.
             _ => continue,
         };
         if count as usize > range.len() {
@@ -299,7 +302,7 @@ fn validate(module: &[u8]) -> Result<(), Error> {
     let Err(error) = Validator::new_with_features(FEATURES).validate_all(module) else {
         return Ok(());
     };
-    // The parser does not name these two features when it misses them.
+    // The parser's errors do not identify these two features when they are missing.
     let unnamed = [WasmFeatures::MULTI_MEMORY, WasmFeatures::REFERENCE_TYPES];
     let missing = error.missing_wasm_feature().or_else(|| {
         let enough = |feature| {

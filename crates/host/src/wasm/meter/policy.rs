@@ -1,30 +1,31 @@
-//! What a guest may be: its limits, the imports it may use and the exports it must have.
+//! The requirements for a guest: its limits, allowed imports and required exports.
 
 use wasmparser::ValType;
 
-/// Limits of one guest module. All are checked before anything is rewritten.
+/// The limits for a guest module. All are checked before instrumentation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
-    /// Bytes of the module as it was uploaded, debug information included.
+    /// The maximum size of the uploaded module in bytes, including debug information.
     pub module_bytes_max: usize,
-    /// Bytes of one function's body. The meter makes a body at most some sixteen times as large (a chain of `memory.grow`;
-    /// compilers' output less than double), and engines refuse more than 7.6 MB.
+    /// The maximum size of a function body in bytes. Instrumentation enlarges a body at most about sixteen times (for a
+    /// chain of `memory.grow`), and less than two times for typical compiler output. Engines reject bodies over 7.6 MB.
     pub function_bytes_max: usize,
-    /// Functions imported; each gets a wrapper.
+    /// The maximum number of imported functions. Each gets a wrapper.
     pub imports_max: u32,
-    /// Things exported.
+    /// The maximum number of exports.
     pub exports_max: u32,
-    /// Functions defined in the module, imports not counted.
+    /// The maximum number of defined functions, excluding imports.
     pub functions_max: u32,
-    /// Locals of one function, parameters included. Engines refuse more than 50,000, three of which are the meter's.
+    /// The maximum number of locals per function, including parameters. Engines allow 50,000, of which the meter uses
+    /// three.
     pub locals_max: u32,
-    /// Parameters, and results, of one function or block type.
+    /// The maximum number of parameters, and separately of results, of a function or block type.
     pub arity_max: usize,
-    /// Globals defined in the module.
+    /// The maximum number of globals defined in the module.
     pub globals_max: u32,
-    /// Pages of 64 KiB that the memory may have; also written into the module as the memory's maximum.
+    /// The maximum memory size in 64 KiB pages. It is also written into the module as the memory's maximum.
     pub memory_pages_max: u32,
-    /// Elements that the table may have; also written into the module as the table's maximum.
+    /// The maximum number of table elements. It is also written into the module as the table's maximum.
     pub table_elements_max: u32,
 }
 
@@ -45,37 +46,38 @@ impl Default for Policy {
     }
 }
 
-/// A host function that a guest may import, with what a call of it costs.
+/// A host function that a guest may import, with the cost of calling it.
 ///
-/// A call costs `base_cost`, and `byte_cost` for each byte counted by the parameters in `byte_params` (read as unsigned
-/// 32-bit lengths), charged before the host function runs.
+/// A call costs `base_cost`, plus `byte_cost` for each byte counted by the parameters in `byte_params`, which are read
+/// as unsigned 32-bit lengths. The cost is charged before the host function runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AllowedImport {
     /// The import's namespace, e.g. `app_1`.
     pub module: &'static str,
     /// The function's name in that namespace.
     pub name: &'static str,
-    /// Its parameters.
+    /// The parameter types.
     pub params: &'static [ValType],
-    /// Its results.
+    /// The result types.
     pub results: &'static [ValType],
-    /// Fuel for one call, at most [`AllowedImport::BASE_COST_MAX`].
+    /// Fuel per call, at most [`AllowedImport::BASE_COST_MAX`].
     pub base_cost: u64,
-    /// Fuel for one byte, at most [`AllowedImport::BYTE_COST_MAX`].
+    /// Fuel per byte, at most [`AllowedImport::BYTE_COST_MAX`].
     pub byte_cost: u64,
     /// Indexes of the `i32` parameters that are lengths in bytes, at most [`AllowedImport::BYTE_PARAMS_MAX`] of them.
     pub byte_params: &'static [usize],
 }
 
 impl AllowedImport {
-    /// The largest base cost. With the other two limits it keeps one call's charge far from the ends of an `i64`.
+    /// The maximum base cost. Together with the other two limits, it ensures that one call's charge cannot overflow an
+    /// `i64`.
     pub const BASE_COST_MAX: u64 = 1 << 40;
-    /// The largest cost of a byte.
+    /// The maximum cost per byte.
     pub const BYTE_COST_MAX: u64 = 1 << 20;
-    /// The most length parameters.
+    /// The maximum number of length parameters.
     pub const BYTE_PARAMS_MAX: usize = 16;
 
-    /// Asserts what the host's own table of imports must keep to; a guest cannot influence any of it.
+    /// Asserts that this entry of the host's import table is within the limits. A guest cannot influence these values.
     pub(super) fn assert_sound(&self) {
         let Self { module, name, .. } = self;
         assert!(
@@ -100,13 +102,13 @@ impl AllowedImport {
     }
 }
 
-/// A function that a guest must export, besides its memory under the name `memory`.
+/// A function that a guest must export, in addition to its memory, which must be named `memory`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequiredExport {
-    /// The name it is exported under.
+    /// The export name.
     pub name: &'static str,
-    /// Its parameters.
+    /// The parameter types.
     pub params: &'static [ValType],
-    /// Its results.
+    /// The result types.
     pub results: &'static [ValType],
 }

@@ -1,4 +1,4 @@
-//! The harness: runs a metered guest, and its naive twin, and says how it ended and what it cost.
+//! The test harness: runs a metered guest or its reference implementation, and reports the outcome and the fuel spent.
 
 mod counts;
 mod frames;
@@ -14,7 +14,7 @@ use wasmtime::{Caller, Config, Engine, Extern, Linker, Module, OptLevel, Regallo
 
 use super::{AllowedImport, BUDGET_GLOBAL, DEPTH_GLOBAL, Error, Policy, RequiredExport, ValType, instrument};
 
-/// The host functions of the tests: `put` is charged for two lengths, `tick` has no length.
+/// The host functions for tests. `put` is charged for two lengths, and `tick` for none.
 pub(super) const IMPORTS: &[AllowedImport] = &[
     AllowedImport {
         module: "app_1",
@@ -36,7 +36,7 @@ pub(super) const IMPORTS: &[AllowedImport] = &[
     },
 ];
 
-/// The policy of the tests, small enough to be exceeded.
+/// Returns a policy with limits small enough for tests to exceed.
 pub(super) fn policy() -> Policy {
     Policy {
         memory_pages_max: 64,
@@ -45,24 +45,24 @@ pub(super) fn policy() -> Policy {
     }
 }
 
-/// Instruments a module in text form.
+/// Instruments a module given in WebAssembly text format.
 pub(super) fn metered(text: &str) -> Result<Vec<u8>, Error> {
     let bytes = wat::parse_str(text).expect("the test's own text");
     instrument(&bytes, &policy(), IMPORTS, &[]).map(|it| it.bytes)
 }
 
-/// How a call ended.
+/// The way that a call ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ending {
     Returned(Vec<String>),
     OutOfFuel,
     TooDeep,
     Trapped(Trap),
-    /// The module's own segments do not fit: instantiating it traps.
+    /// Instantiation trapped because the module's segments are out of bounds.
     NotInstantiated,
 }
 
-/// A call's ending, the fuel it spent, and how often it called the host.
+/// The result of a call, the fuel that it spent, and the number of host calls that it made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Outcome {
     pub(super) ending: Ending,
@@ -70,10 +70,11 @@ pub(super) struct Outcome {
     pub(super) host_calls: u32,
 }
 
-/// What the tests' host keeps.
+/// The state of the test host.
 struct Host {
     calls: u32,
-    /// In a twin, which has no wrappers, the host charges for its functions itself.
+    /// Whether the host charges for its functions itself. The reference implementation needs this because it has no
+    /// wrappers.
     charges: bool,
 }
 
@@ -113,7 +114,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Does around the call what a host must do, and reads the globals as their documentation says.
+    /// Runs the call as a host must, and interprets the meter's globals as documented.
     pub(super) fn run(&self) -> Outcome {
         let module = Module::new(&self.engine, self.module).expect("the engine takes what the meter wrote");
         let mut store = Store::new(
@@ -123,7 +124,7 @@ impl<'a> Call<'a> {
                 charges: self.twin,
             },
         );
-        // Only the ordinary engine counts fuel of its own, so that a broken meter fails a test instead of hanging it.
+        // Only the default test engine counts its own fuel, so that a broken meter fails a test instead of hanging it.
         let _ = store.set_fuel(ENGINE_FUEL);
         let Ok(instance) = linker(&self.engine).instantiate(&mut store, &module) else {
             return Outcome {
@@ -164,7 +165,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// An engine with so many bytes of native stack for guests.
+/// Creates an engine with `stack_bytes` of native stack for guests.
 pub(super) fn engine(level: OptLevel, registers: RegallocAlgorithm, stack_bytes: usize) -> Engine {
     Engine::new(&config(level, registers, stack_bytes)).expect("engine")
 }
@@ -175,13 +176,13 @@ fn config(level: OptLevel, registers: RegallocAlgorithm, stack_bytes: usize) -> 
         .cranelift_opt_level(level)
         .cranelift_regalloc_algorithm(registers)
         .cranelift_nan_canonicalization(true);
-    // The second is never used here, but the engine compares the two.
+    // The async stack is never used, but the engine validates its size against the WebAssembly stack size.
     config.max_wasm_stack(stack_bytes).async_stack_size(stack_bytes);
     config
 }
 
 /// Runs a test on a thread with a large native stack.
-#[allow(clippy::disallowed_methods)] // a stack of its own size, and no environment here to ask for one
+#[allow(clippy::disallowed_methods)] // The thread needs a custom stack size, and there is no environment to spawn it.
 pub(super) fn on_large_stack(test: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new()
         .stack_size(64 << 20)
@@ -212,7 +213,7 @@ fn linker(engine: &Engine) -> Linker<Host> {
     linker
 }
 
-/// Counts a host call and, for a twin, charges for it.
+/// Counts a host call, and charges for it if the guest is the reference implementation.
 fn called(caller: &mut Caller<Host>, cost: i64) -> wasmtime::Result<()> {
     if caller.data().charges {
         let Some(Extern::Global(budget)) = caller.get_export(BUDGET_GLOBAL) else {
@@ -228,7 +229,7 @@ fn called(caller: &mut Caller<Host>, cost: i64) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Required exports of an application, as far as these tests need them.
+/// The subset of an application's required exports that these tests need.
 pub(super) const EXPORTS: &[RequiredExport] = &[RequiredExport {
     name: "apply",
     params: &[ValType::I32, ValType::I32],

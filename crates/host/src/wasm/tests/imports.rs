@@ -1,4 +1,4 @@
-//! Each host function, and what it costs.
+//! Each host function and its fuel cost.
 
 use bytes::Bytes;
 use machine::{CallOutcome, Index, TimeMs, Trap};
@@ -6,7 +6,7 @@ use machine::{CallOutcome, Index, TimeMs, Trap};
 use super::{Ready, done, guest, run, three_rows};
 use crate::testing::Memory;
 
-/// Answers with the result of an expression and the bytes that it left behind it.
+/// Returns a body that replies with the result of `expression`, followed by the `bytes` bytes stored after it.
 fn result_and(expression: &str, bytes: u32) -> String {
     format!(
         "(i64.store (i32.const 40001) {expression}) (call $done (i32.const {}))",
@@ -138,7 +138,7 @@ fn time_index_and_random_come_from_the_context() {
     assert_eq!(run(&result_and(sum, 0), b"", &mut memory), answer(41 * 42, b""));
 }
 
-/// Fuel that a body spends more than one that does nothing.
+/// Returns the fuel that `body` spends in excess of an empty body.
 fn cost(body: &str, memory: &mut Memory) -> u64 {
     let spent = |body: &str, memory: &mut Memory| {
         let mut ready = Ready::new(&guest(body));
@@ -151,7 +151,7 @@ fn cost(body: &str, memory: &mut Memory) -> u64 {
 
 #[test]
 fn host_calls_cost_what_the_table_says() {
-    // Eleven parameters and less, at one unit each, a call at four, a drop at one.
+    // The guest's own instructions cost one unit per argument, four for the call, and one for a drop.
     let get =
         "(drop (call $get (i32.const 0) (i32.const 1) (i32.const 1029) (i32.const 1) (i32.const 0) (i32.const 0)))";
     assert_eq!(

@@ -1,4 +1,4 @@
-//! How long an instance lives, and that two hosts agree.
+//! Instance lifetimes, and determinism across hosts.
 
 use bytes::Bytes;
 use machine::{Applications, CallError, CallOutcome, Context, Index, Misuse, Pair, TimeMs, Trap};
@@ -8,7 +8,7 @@ use crate::Registry;
 use crate::testing::Memory;
 use crate::wasm::Module;
 
-/// Counts, and traps when there is a payload.
+/// A body that counts its calls, and traps if the payload is not empty.
 const COUNTING: &str = "(if (i32.gt_u (local.get $len) (i32.const 5)) (then unreachable)) (call $count)";
 
 #[test]
@@ -73,7 +73,7 @@ fn two_versions_live_side_by_side() {
 
 #[test]
 fn memory_is_as_in_the_module_after_an_entry() {
-    // Adds up a byte of every page, then dirties them all, beyond those that the instance began with too.
+    // The guest sums one byte of every page and dirties each of them, including pages beyond its initial memory.
     let body = "(drop (memory.grow (i32.const 98)))
         (loop
             (local.set $n (i64.add (local.get $n) (i64.load8_u (i32.mul (local.get $i) (i32.const 65536)))))
@@ -147,7 +147,7 @@ fn two_hosts_agree_on_outcome_effects_and_fuel() {
     let (trace, memory) = run();
     assert_eq!((trace.clone(), memory), run());
     assert!(matches!(trace[3], (CallOutcome::Trapped(Trap::Guest), _)));
-    // Part of what a log means: if this number changes, a new meter number is due.
+    // Fuel counts determine how a log replays, so a change of this number requires a new meter version.
     assert_eq!(trace[0].1, 7_835);
 }
 
@@ -159,7 +159,7 @@ fn compiling_again_gives_the_same_module() {
     assert_eq!(once.instrumented(), again.instrumented());
 }
 
-/// A context that brings each document it reads into shape by a call of its own, as the machine does.
+/// A context that converts each document that it reads with a nested call, as the state machine does.
 struct Converting {
     ready: Ready,
     memory: Memory,
@@ -205,7 +205,8 @@ impl Context for Converting {
 
 #[test]
 fn a_host_call_may_itself_make_calls() {
-    // Reads three times: the conversions count in an instance of the other host's, the reads still reach the context.
+    // The guest reads three times. The conversions are counted by the other host's instance, and the reads still reach
+    // the context.
     let get =
         "(drop (call $get (i32.const 0) (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 40001) (i32.const 4)))";
     let mut outer = Ready::new(&guest(&format!("{get} {get} {get} (call $done (i32.const 4))")));

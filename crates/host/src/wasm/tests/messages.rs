@@ -1,4 +1,4 @@
-//! What a guest says beside its answers.
+//! A guest's log lines and panic messages.
 
 use machine::{CallOutcome, Trap};
 
@@ -8,7 +8,7 @@ use crate::told::{Told, Trapped};
 use crate::wasm::engine::with_guest_stack;
 use crate::wasm::{Instance, Module};
 
-/// Says that lines of 12 bytes lie at 60100, and a panic of 39 at 60200.
+/// Module fields that declare 12 bytes of log lines at 60100, and a 39-byte panic message at 60200.
 const MESSAGES: &str = r#"(global (export "app_1_messages") i32 (i32.const 60000))
     (data (i32.const 60000) "\c4\ea\00\00\0c\00\00\00\28\eb\00\00\27\00\00\00")
     (data (i32.const 60100) "one\0atwo\1b[1m\0a") (data (i32.const 60200) "panicked at src/lib.rs:7:9:\0aout of fees")
@@ -55,7 +55,7 @@ fn where_no_messages_are_the_processor_says_what_it_found() {
         told.trap
             .is_some_and(|trap| trap.why.contains("integer divide by zero"))
     );
-    // A place outside the memory says nothing.
+    // An out-of-bounds address yields no messages.
     let outside = r#"(global (export "app_1_messages") i32 (i32.const -4))"#;
     let (outcome, told) = run(&guest_with("unreachable", outside));
     assert_eq!((outcome, told.lines.as_str()), (CallOutcome::Trapped(Trap::Guest), ""));

@@ -1,4 +1,4 @@
-//! Modules that are not made ready.
+//! Modules that fail preparation.
 
 use machine::{Code, Digest, MeterNumber, Version};
 

@@ -1,4 +1,4 @@
-//! A process that may not reserve terabytes of addresses.
+//! Running applications in a process with a limited address space.
 
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use super::{done, run};
 use crate::testing::Memory;
 use crate::wasm::engine::{Engine, Reservation};
 
-/// Set in the process that has little.
+/// The environment variable that is set in the child process with the limit.
 const INSIDE: &str = "SEACHANGE_TEST_INSIDE";
 const NAME: &str = "wasm::tests::space::applications_run_where_little_address_space_is_allowed";
 

@@ -1,4 +1,4 @@
-//! How calls end early.
+//! Traps and other aborted calls.
 
 use machine::{CallError, CallOutcome, FailureCode, Misuse, Stop, Trap, limits};
 
@@ -14,7 +14,7 @@ fn trap(body: &str) -> Trap {
     }
 }
 
-/// The kind and text of a misuse.
+/// Returns the code and message of the misuse that `body` causes.
 fn misuse(body: &str) -> (FailureCode, String) {
     match trap(body) {
         Trap::Misuse(Misuse::Failed(failure)) => (failure.code(), failure.to_string()),
@@ -57,8 +57,8 @@ fn fuel_runs_out() {
 
 #[test]
 fn an_overdraft_at_the_very_end_counts() {
-    // Spends about 10,000 units a round, then one for each byte of a document, then 800 in a block in which the meter
-    // never looks: the call returns, with less than nothing if the document is one byte too long.
+    // The guest spends about 10,000 units per round, then one unit per byte of a document, and then 800 in a block
+    // without a fuel check. If the document is one byte too long, the call returns with negative fuel.
     let body = |rounds: u64| {
         format!(
             "(local.set $i (i32.const {rounds}))
@@ -95,7 +95,7 @@ fn a_trap_costs_the_whole_budget() {
 
 const RECURSION: &str = "(func $deep (param i32) (call $deep (local.get 0)))";
 
-/// Recursion with a large frame, which asks the host at every step.
+/// Returns a recursive function with a large frame, which calls the host at every level.
 fn greedy_recursion() -> String {
     let loads: String = (0..300).map(|i| format!("(i32.load (i32.const {}))", 4 * i)).collect();
     format!(
@@ -112,8 +112,8 @@ fn recursion_is_cut_off() {
     }
 }
 
-/// Runs a test on a thread with so many bytes of stack.
-#[allow(clippy::disallowed_methods)] // A thread of a size that the environment does not have.
+/// Runs a test on a thread with a stack of `bytes` bytes.
+#[allow(clippy::disallowed_methods)] // The environment cannot spawn threads with a custom stack size.
 fn on_stack(bytes: usize, test: fn()) {
     let thread = std::thread::Builder::new().stack_size(bytes).spawn(test);
     thread.expect("a thread").join().expect("no panic");
@@ -139,7 +139,7 @@ fn endless_recursion_is_cut_off_on_a_workers_stack() {
     on_stack(144 << 20, recursion_is_cut_off);
 }
 
-/// How deep calls of a function of so many instructions may go.
+/// Returns the maximum recursion depth of a function that is padded with `instructions` instruction pairs.
 fn deepest(instructions: usize) -> u64 {
     let padded = format!(
         "(func $down (param i32) {} (if (local.get 0) (then (call $down (i32.sub (local.get 0) (i32.const 1))))))",
@@ -166,7 +166,7 @@ fn deepest(instructions: usize) -> u64 {
 
 #[test]
 fn calls_go_as_deep_as_they_may_and_no_call_deeper() {
-    // A frame costs so many units an instruction, so frames that are larger by 1,000 of them say how many.
+    // Each instruction adds a fixed number of depth units to a frame. Comparing two frame sizes reveals that number.
     let (small, large) = (deepest(1000), deepest(2000));
     let (unit_small, unit_large) = (limits::DEPTH_MAX / small, limits::DEPTH_MAX / large);
     assert!(small > 100 && large < small, "{small} {large}");
@@ -177,7 +177,7 @@ fn calls_go_as_deep_as_they_may_and_no_call_deeper() {
 
 #[test]
 fn a_native_overflow_is_a_fault_of_the_host() {
-    // An engine with less stack than the meter's depth asks for, which no node has.
+    // This engine has less stack than the meter's depth limit requires, which is never the case on a node.
     let engine = Engine::new(256 << 10, Reservation::Ahead).expect("an engine");
     let text = guest_with("(call $deep (i32.const 1)) (i64.const 0)", RECURSION);
     let bytes = wat::parse_str(text).expect("the test's own text");
@@ -295,7 +295,7 @@ fn memory_grows_to_the_limit_and_no_further() {
         run(&grow(all + 1), b"", &mut Memory::default()),
         done((-1i32).to_le_bytes())
     );
-    // 8,192 units a page: within the fuel, and outside of what 32 bits can address.
+    // At 8,192 units per page, this growth is within the fuel budget but far beyond the memory limit.
     assert_eq!(
         run(&grow(20_000), b"", &mut Memory::default()),
         done((-1i32).to_le_bytes())
@@ -305,7 +305,7 @@ fn memory_grows_to_the_limit_and_no_further() {
 #[test]
 fn a_buffer_that_does_not_hold_the_input_is_a_trap() {
     let mut ready = Ready::new(&guest("(call $done (i32.const 0))"));
-    // The guests of these tests give out the same place whatever is asked for: 130,048 bytes before the memory's end.
+    // Test guests return the same buffer for any requested size. It starts 130,048 bytes before the end of memory.
     let fits = vec![0; 131_072 - 1_024 - 5];
     assert_eq!(ready.apply(&fits, &mut Memory::default()), done(b""));
     let too_long = vec![0; fits.len() + 1];

@@ -1,4 +1,4 @@
-//! A row of another cluster, written as a command of the application would write it.
+//! Imports a row from another cluster by writing it as an application command would.
 
 use bytes::Bytes;
 
@@ -40,7 +40,8 @@ impl CommandContext<'_> {
         }
     }
 
-    /// What the application's own command is to take; none: the program leaves the row out. Of one that is gone the document is null.
+    /// Returns the payload of the application's import command for a row, or `None` if the program filters the row out.
+    /// A deleted row has a null document.
     pub(crate) fn payload_of(&mut self, spec: &MigrationTable, row: &ArrivedRow) -> Result<Option<Bytes>, Misuse> {
         let document = row.document.as_deref();
         match spec.program.is_empty() {
@@ -51,7 +52,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// What a program makes of a document; none: it leaves the row out.
+    /// Runs the table's jq program on a document. Returns `None` if the program filters the row out.
     fn translate(
         &mut self,
         spec: &MigrationTable,

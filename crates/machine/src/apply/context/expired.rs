@@ -1,6 +1,7 @@
-//! Hides rows that have expired and are not deleted yet, so that no result depends on how far deletion has progressed.
+//! Hides rows that have expired but are not deleted yet, so that no result depends on how far deletion has progressed.
 //!
-//! A command judges the state that it started from: it can read back a row to which it has just given a past expiry time.
+//! Expiry is evaluated against the state at the start of the command, so a command can read back a row to which it has
+//! just given a past expiry time.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -44,10 +45,10 @@ impl ExpiryClock {
     }
 }
 
-/// Rows by key, and whether a byte limit cut them short.
+/// Rows by key, and whether a byte limit truncated them.
 type Page = (BTreeMap<Bytes, Row>, bool);
 
-/// The keys of a scan: from the first (included) to the second (excluded), or to the end of the table.
+/// The key range of a scan: an inclusive start, and an exclusive end or `None` for the end of the table.
 type Bounds<'b> = (&'b [u8], Option<&'b [u8]>);
 
 impl CommandContext<'_> {
@@ -182,8 +183,8 @@ impl CommandContext<'_> {
         })
     }
 
-    /// Reads pages until `filter` has left `limit` rows, or the range ends. Callers take an empty result for the end of the range, so
-    /// this fails instead of returning early if it skips too many expired rows.
+    /// Reads pages until `limit` rows have passed `filter`, or the range ends. Callers treat an empty result as the end
+    /// of the range, so this fails instead of returning early if it skips too many expired rows.
     fn filtered(
         &self,
         table: TableId,

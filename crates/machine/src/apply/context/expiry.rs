@@ -1,4 +1,5 @@
-//! Rows that expire, within a command: when one does is said under its key in a table that is none, and forgotten with each write of it.
+//! Row expiry within a command. A row's expiry time is accessed under its key in a virtual table, and is cleared
+//! whenever the row is written.
 
 use bytes::Bytes;
 
@@ -15,14 +16,14 @@ pub(crate) fn expiry_time(timer: &[u8]) -> Option<TimeMs> {
 }
 
 impl CommandContext<'_> {
-    /// The table whose rows' ends that names.
+    /// If `table` names a virtual expiry table, returns the id of the underlying table.
     pub(super) fn names_expiry(&self, table: &str) -> Option<TableId> {
         let table = table.strip_prefix(EXPIRY)?;
         let (id, _) = self.tables.find(table).ok()?;
         self.tables.catalog.has(Feature::Timers).then_some(id)
     }
 
-    /// Until when a row is kept, in milliseconds as text; none: until it is deleted.
+    /// Returns a row's expiry time in milliseconds, as a decimal string. Returns `None` if the row does not expire.
     pub(super) fn expiry(&self, table: TableId, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
         if key.len() > limits::KEY_BYTES_MAX || self.is_expired(table, key)? {
             return Ok(None);
@@ -44,7 +45,7 @@ impl CommandContext<'_> {
         Ok(timers::effective_expiry(self.state, catalog, row, &timer.document)?)
     }
 
-    /// Has a row deleted at a time, or kept.
+    /// Sets a row's expiry time, or clears it if `at` is `None`.
     pub(super) fn set_expiry(&mut self, table: TableId, key: &[u8], at: Option<&[u8]>) -> Result<(), Misuse> {
         let at = match at {
             Some(at) => {
@@ -67,7 +68,7 @@ impl CommandContext<'_> {
         Ok(())
     }
 
-    /// A row is written anew, and is kept until it is said otherwise.
+    /// Clears the expiry time of a row that is being rewritten or deleted.
     pub(super) fn forget_expiry(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
         match self.has_expiring(table) {
             true => self.put_expiry(table, key, None),
@@ -75,7 +76,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// What is carried to another place expires there at the same time.
+    /// Copies a row's expiry time to its counterpart on the other side of a move.
     pub(super) fn carry_expiry(
         &mut self,
         one: &StoredMove,

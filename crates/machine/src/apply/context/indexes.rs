@@ -1,4 +1,4 @@
-//! Indexes within a command: kept in line with what it writes, and scanned.
+//! Maintenance and scans of secondary indexes within a command.
 
 mod unique;
 
@@ -15,12 +15,12 @@ use crate::{
     Unconverted, limits,
 };
 
-/// What indexes do not know yet of a command, and what nobody knows yet of them.
+/// A command's pending work on derived data (indexes, moves and timers), and the resulting updates to the catalog.
 #[derive(Debug, Default)]
 pub(crate) struct Indexing {
-    /// Rows that were written since the indexes were last brought in line.
+    /// Rows written since the indexes were last updated.
     written: Vec<(TableId, Bytes)>,
-    /// Places in unique indexes that the command has given to rows.
+    /// Unique index entries that this command has claimed.
     taken: BTreeSet<(TableId, Bytes)>,
     /// Whether the row comes from another cluster.
     is_import: bool,
@@ -28,23 +28,23 @@ pub(crate) struct Indexing {
     pub(super) parts: BTreeMap<(usize, Bytes), PartChange>,
     /// Rows that conflict with a written row in a unique index, and may have expired.
     conflicts: Vec<(TableId, Bytes)>,
-    /// What is in the way of indexes otherwise than before, by what holds them.
+    /// Changes to the failure and duplicate counts of indexes, by the id of the index's storage table.
     pub(crate) news: BTreeMap<TableId, News>,
-    /// Rows that were written and that have another place for another version.
+    /// Written rows that a move must propagate to another version's tables.
     pub(super) moved: Vec<(TableId, Bytes)>,
-    /// Rows that are to be carried on again, each by that move: one that had their place has left it.
+    /// Rows to propagate again, each with its move's number, because a conflicting row has vacated their target key.
     pub(super) again: Vec<(usize, Bytes)>,
-    /// What is in the way of moves otherwise than before, by their places.
+    /// Changes to the failure and duplicate counts of moves, by move number.
     pub(crate) moves: BTreeMap<usize, News>,
-    /// Whether timers were set or called off.
+    /// Whether any timer was set or cancelled.
     pub(crate) timers: bool,
-    /// Tables of which rows were given an end.
+    /// Tables in which the command has set an expiry time.
     pub(crate) expiring: BTreeSet<TableId>,
 }
 
-/// An index, as it is asked for.
+/// An index that a scan has requested by name.
 struct Asked<'a> {
-    /// What holds it; none: it holds nothing yet.
+    /// The table that stores the index, or `None` if it has no storage yet.
     id: Option<TableId>,
     fields: usize,
     table: &'a str,
@@ -53,7 +53,7 @@ struct Asked<'a> {
 }
 
 impl<'a> CommandContext<'a> {
-    /// A row was written: before anybody looks at an index again, or with the end of the command, that is seen to.
+    /// Records a written row. Indexes are updated before the next index scan, or at the end of the command.
     pub(super) fn note_write(&mut self, table: TableId, key: &[u8]) {
         self.note_indexed(table, key);
         if self.tables.carries(table) {
@@ -69,7 +69,7 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Lets the indexes know what a call wrote: a unique one may refuse that.
+    /// Updates indexes and moves after a successful call. Replaces `outcome` if that fails or violates a unique index.
     #[inline]
     pub(crate) fn index(&mut self, outcome: &mut CallOutcome) {
         if self.indexing.is_some() && matches!(outcome, CallOutcome::Done(_)) {
@@ -82,12 +82,13 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// What is to be said of indexes, if the command is applied.
+    /// Takes the catalog updates that must be stored if the command is applied.
     pub(crate) fn take_indexing(&mut self) -> Option<Box<Indexing>> {
         self.indexing.take()
     }
 
-    /// Brings the indexes in line with what was written since that was last done. What that comes to counts as the command's, if it is.
+    /// Updates the indexes for all rows written since the last update. If `is_own` is set, the index writes count
+    /// towards the command's size limit.
     pub(super) fn index_writes(&mut self, is_own: bool) -> Result<(), Misuse> {
         let Some((indexes, indexing)) = self.tables.indexes().zip(self.indexing.as_mut()) else {
             return Ok(());
@@ -109,7 +110,7 @@ impl<'a> CommandContext<'a> {
                 self.index_row((*id, index), &key, row.as_ref())?;
             }
             if is_own {
-                // What a row has in indexes may be far more than itself.
+                // A row's index entries may be much larger than the row itself.
                 self.charge(0)?;
             }
         }
@@ -123,7 +124,7 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Brings one index in line with one row as it is now; none: it is gone.
+    /// Updates one index for the current state of a row. `row` is `None` if the row was deleted.
     pub(crate) fn index_row(
         &mut self,
         (id, index): (TableId, &StoredIndex),
@@ -143,7 +144,7 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         let indexing = self.indexing.as_ref();
-        // News costs a copy of the catalog, and an active index can have duplicates indefinitely.
+        // Reporting an update costs a copy of the catalog, and an active index can have duplicates indefinitely.
         let is_sampled = || index.needs_samples() || index.samples.iter().any(|sample| sample.names(key));
         let affects_samples = index.has_unfit() && (!self.has_fingerprints() || is_sampled());
         if affects_samples || indexing.is_some_and(|indexing| indexing.news.contains_key(&id)) {
@@ -160,12 +161,12 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Brings the indexes of a table in line with a row that lies in it otherwise than before, if not for those who read it.
+    /// Updates a table's indexes for a row whose stored form has changed, although readers see the same document.
     pub(crate) fn list_again(&mut self, table: TableId, key: &[u8], row: &Row) -> Result<(), Stop> {
         let stored = self.tables.indexes().into_iter().flat_map(|indexes| &indexes.stored);
         for (id, index) in stored.filter(|(_, index)| index.rows_of == table) {
             match self.index_row((*id, index), key, Some(row)) {
-                // One that cannot have it keeps what it had.
+                // An index that cannot process the row keeps its previous entry.
                 Ok(()) | Err(Misuse::Failed(_)) => {}
                 Err(Misuse::Stop(stop)) => return Err(stop),
             }
@@ -217,14 +218,15 @@ impl<'a> CommandContext<'a> {
         if index.spec.unique {
             self.claim_value((id, index), key, now)?;
         }
-        // As long as no values are: what stands behind them is the row's key.
+        // Store the length of the indexed values. The rest of the entry's key is the row's key.
         let length = u16::try_from(now.values().len()).unwrap_or(u16::MAX);
         let length = Bytes::copy_from_slice(&length.to_be_bytes());
         self.write_index(id, &now.place(key), Some(length));
         Ok(())
     }
 
-    /// What an index holds of a row; of one that cannot be brought into its shape, why, where that hurts nobody yet.
+    /// Returns a row's index entry. If the row cannot be converted to the index's shape and the index is not enforced
+    /// yet, returns a failure marker and the reason instead of an error.
     fn listing(&mut self, index: &StoredIndex, key: &[u8], row: &Row) -> Result<(Listing, Option<String>), Misuse> {
         let has_fingerprint = index.spec.unique && self.has_fingerprints();
         let listing_of = |spec, document: &[u8]| {
@@ -248,7 +250,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// The version that reads a table in that shape, of those that answer, may again, or are to come.
+    /// Returns the version that reads `table` in `shape`: the active version, the one that a revert would restore, or
+    /// the upcoming one.
     fn reader_of(&self, table: &str, shape: Shape) -> Option<&'a ApplicationVersion> {
         let tables = self.tables;
         let to_come = tables.catalog.filled_for(&tables.version.manifest.application);
@@ -256,8 +259,8 @@ impl<'a> CommandContext<'a> {
         versions.find(|version| version.manifest.table(table).is_some_and(|spec| spec.shape == shape))
     }
 
-    /// Whether the version that runs has to keep to an index: it declares it, or the one does that it can be taken back to. What others
-    /// want, one to come or one whose switch is tried in reverse, hurts nobody.
+    /// Returns whether an index is enforced for the running version, because that version or its revert target declares
+    /// it. Indexes of other versions, such as an upcoming one, never make a command fail.
     fn binds(&self, index: &StoredIndex) -> bool {
         let tables = self.tables;
         let declares = |version: &ApplicationVersion| {
@@ -276,7 +279,7 @@ impl<'a> CommandContext<'a> {
         std::iter::once(tables.version).chain(tables.before).any(declares)
     }
 
-    /// Why the command is refused, if it leaves two rows with the same values where no two may be.
+    /// Returns the refusal for a command that violates a unique index, if it does.
     fn duplicate(&self) -> Result<Option<Bytes>, Misuse> {
         let stored = self.tables.indexes().map(|indexes| &indexes.stored);
         let news = self.indexing.iter().flat_map(|indexing| &indexing.news);
@@ -302,7 +305,7 @@ impl<'a> CommandContext<'a> {
         Ok(None)
     }
 
-    /// The index of that name, `TABLE/INDEX`, if the version that runs declares it.
+    /// Resolves an index name of the form `TABLE/INDEX`, if the running version declares that index.
     fn asked(&self, name: &str) -> Option<Asked<'a>> {
         let tables = self.tables;
         let (table, index) = name.split_once('/')?;
@@ -320,7 +323,8 @@ impl<'a> CommandContext<'a> {
         })
     }
 
-    /// Rows in the order of an index, each under its place there, and whether there may be more. See [`CommandContext::scan_page`].
+    /// Returns rows in index order, keyed by their position in the index, and whether more rows may follow. See
+    /// [`CommandContext::scan_page`].
     pub(super) fn scan_index(
         &mut self,
         name: &str,
@@ -354,7 +358,7 @@ impl<'a> CommandContext<'a> {
                 break;
             }
             let (place, key) = place_of(&place, &length.document);
-            // Both were written together.
+            // The row should exist, because it was written together with its index entry.
             let Some(row) = self.row(asked.rows_of, &key)? else {
                 continue;
             };

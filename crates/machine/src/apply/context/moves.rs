@@ -1,5 +1,5 @@
-//! Moves within a command: the rows that it writes are carried to where a version to come will have them, or back to where the one before
-//! had them.
+//! Table moves within a command. Written rows are propagated forward to the tables of an upcoming version, or back to
+//! the tables of the previous version.
 
 mod partial;
 
@@ -22,7 +22,7 @@ pub(super) use partial::PartChange;
 #[derive(Clone, Copy)]
 pub(crate) struct Course<'a> {
     pub(crate) moving: &'a Moving,
-    /// Its place among the moves.
+    /// The position of the move in `moving.moves`.
     pub(crate) number: usize,
     pub(crate) back: bool,
 }
@@ -32,7 +32,7 @@ impl<'a> Course<'a> {
         &self.moving.moves[self.number]
     }
 
-    /// Where rows come from, and where they are carried to.
+    /// Returns the source and the target in this direction.
     fn sides(self) -> (Side<'a>, Side<'a>) {
         self.one().sides(self.back)
     }
@@ -63,13 +63,13 @@ impl<'a> Course<'a> {
 }
 
 impl<'a> Tables<'a> {
-    /// Whether what the version writes is carried back, and not to a version to come.
+    /// Returns whether writes are propagated back to the previous version, instead of forward to an upcoming one.
     fn carries_back(&self, moving: &Moving) -> bool {
-        // One that is tried before it answers is seen from the version before, as it would be then.
+        // A candidate that is tested before its switch must behave as it would after the switch.
         moving.switched || self.candidate.is_some()
     }
 
-    /// Whether somebody else has the rows of a table in another place.
+    /// Returns whether a move propagates this table's rows to another table.
     pub(super) fn carries(&self, table: TableId) -> bool {
         let is_source = |moving: &Moving| moving.is_source(table, self.carries_back(moving));
         self.moving().is_some_and(is_source)
@@ -77,10 +77,10 @@ impl<'a> Tables<'a> {
 }
 
 impl<'a> CommandContext<'a> {
-    /// Carries the rows on that the command has written, where somebody else has them in another place.
+    /// Propagates the command's writes through all moves.
     ///
-    /// What that comes to does not count as the command's own. It cannot fail for it either, but on the way back: nothing may be written
-    /// that could not go there.
+    /// The resulting writes do not count towards the command's size limit. A failure to propagate forward is only
+    /// recorded. A failure to propagate back fails the command, because every write must be revertible.
     pub(super) fn carry(&mut self) -> Result<(), Misuse> {
         let Some((moving, indexing)) = self.tables.moving().zip(self.indexing.as_mut()) else {
             return Ok(());
@@ -114,7 +114,7 @@ impl<'a> CommandContext<'a> {
         Err(course.said(&key, format!("another one would have its place there: {text}")))
     }
 
-    /// Carries those rows on by one move, each as it is now.
+    /// Propagates the current state of the given rows through one move.
     pub(crate) fn carry_all<'k>(
         &mut self,
         course: Course<'a>,
@@ -181,13 +181,13 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Takes a row from its place.
+    /// Removes a row from its target key `place`.
     fn vacate(&mut self, course: Course<'a>, key: &[u8], place: &[u8]) -> Result<(), Misuse> {
         self.link(course, (key, place), false);
         let Some(rival) = self.rival(course, place)? else {
             return self.put_moved(course, (key, None), place);
         };
-        // That one has the place to itself now, or with fewer.
+        // The conflicting row now has one competitor fewer for the key, so it is propagated again.
         let news = self.news_of(course);
         news.duplicates -= 1;
         news.forget(key);
@@ -195,7 +195,8 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// What came of a row that cannot be moved any more is taken away: it would be taken for the row as it is.
+    /// Removes the earlier result of a row that can no longer be moved. Otherwise, the stale result would appear to be
+    /// current.
     fn leave_out(&mut self, course: Course<'a>, key: &[u8]) -> Result<(), Misuse> {
         let left = match course.one().is_linked {
             false => self.put_moved(course, (key, None), key),
@@ -210,7 +211,7 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Writes what comes of a row to its place; none: it is gone.
+    /// Writes a row's result to the target key `place`. `document` is `None` if the source row was deleted.
     fn put_moved(
         &mut self,
         course: Course<'a>,
@@ -226,7 +227,7 @@ impl<'a> CommandContext<'a> {
         }
         self.note_part(course, (key, place), document.is_some())?;
         let (_, target) = course.sides();
-        // The version that reads it there.
+        // The reader is the version that owns the target table.
         let reader = self
             .tables
             .before
@@ -237,7 +238,7 @@ impl<'a> CommandContext<'a> {
         let is_alone = sources.filter(|id| *id == target.id).count() == 1;
         let document = match &course.direction().document {
             None => document,
-            // Nothing else has a part in what lies there.
+            // No other move contributes to the target row.
             Some(_) if document.is_none() && is_alone => None,
             Some(program) => self.make(course, program, (key, document.as_deref()), lies.as_deref())?,
         };
@@ -263,7 +264,8 @@ impl<'a> CommandContext<'a> {
         self.carry_expiry(course.one(), course.back, (key, place))
     }
 
-    /// The document of a row on one side of a move, as the version reads it that has that table; of before, in the later shape.
+    /// Reads a row on one side of a move, in that side's shape. A row on the old side is then converted to the new
+    /// version's shape.
     fn document_at(
         &mut self,
         course: Course<'a>,
@@ -286,7 +288,7 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Brings a document of before into the shape of the version that moves it, or back.
+    /// Converts a document of the old side to the new version's shape if `up` is set, and back otherwise.
     fn in_later_shape(&mut self, course: Course<'a>, key: &[u8], document: Bytes, up: bool) -> Result<Bytes, Misuse> {
         let one = course.one();
         if !one.is_converted {
@@ -301,7 +303,7 @@ impl<'a> CommandContext<'a> {
         self.convert_by(version, &one.spec.to, key, &document, shapes)
     }
 
-    /// The key under which a row lies on the other side; none: it has no place there.
+    /// Returns a row's key in the target table, or `None` if the key program filters the row out.
     fn place(&mut self, course: Course<'a>, key: &[u8], document: &Bytes) -> Result<Option<Bytes>, Misuse> {
         let Some(program) = &course.direction().key else {
             return Ok(Some(Bytes::copy_from_slice(key)));
@@ -319,7 +321,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// What a row is to be where it is carried to, and `lies` does; none: nothing.
+    /// Computes the target document from the source document and the existing target document `existing`. Returns
+    /// `None` if the target row should not exist.
     fn make(
         &mut self,
         course: Course<'a>,
@@ -348,7 +351,7 @@ impl<'a> CommandContext<'a> {
         Ok((!is_nothing).then(|| made.into()))
     }
 
-    /// One document, or null.
+    /// Runs a move's program. Returns its output, or `None` if the output is null.
     fn ask_program(
         &mut self,
         course: Course<'a>,
@@ -368,7 +371,7 @@ impl<'a> CommandContext<'a> {
                 let transform = contract.and_then(|contract| tables.catalog.transform_of(contract));
                 transform.map(|transform| crate::transform(transform, self.converter, text, &question))
             }
-            // They make documents, and no keys.
+            // These programs produce documents, not keys.
             MoveProgram::Pick { .. } | MoveProgram::Keep { .. } => None,
         };
         let nobody = || {
@@ -393,21 +396,22 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// The key that a row has on the other side by this move.
+    /// Returns the key to which this move has linked a row on the other side.
     fn partner(&self, course: Course<'_>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
         let mut pairs = self.pairs(course, key, course.back)?.into_iter();
         let ours = pairs.find(|pair| pair.number == course.number);
         Ok(ours.map(|pair| if course.back { pair.old } else { pair.new }))
     }
 
-    /// A row that has a place on the other side which no two may have, with its move.
+    /// Returns a source row that already occupies the target key `place` and conflicts with this move, together with
+    /// its move's number.
     fn rival(&self, course: Course<'_>, place: &[u8]) -> Result<Option<(usize, Bytes)>, Misuse> {
         let mut pairs = self.pairs(course, place, !course.back)?.into_iter();
         let rival = pairs.find(|pair| course.moving.clash(pair.number, course.number));
         Ok(rival.map(|pair| (pair.number, if course.back { pair.new } else { pair.old })))
     }
 
-    /// What is noted of a row: of one of before, or of a new one.
+    /// Returns the links of a row on the new side if `is_new` is set, and on the old side otherwise.
     fn pairs(&self, course: Course<'_>, key: &[u8], is_new: bool) -> Result<Vec<Pair>, Misuse> {
         let to = course.one().to;
         let range = match is_new {
@@ -422,7 +426,7 @@ impl<'a> CommandContext<'a> {
         Ok(found.keys().map(pair).collect())
     }
 
-    /// Notes that a row has a place on the other side, or has it no more.
+    /// Adds or removes the link between a row and its key on the other side.
     fn link(&mut self, course: Course<'_>, (key, place): (&[u8], &[u8]), is_there: bool) {
         let (old, new) = if course.back { (place, key) } else { (key, place) };
         let pair = Pair {
@@ -444,7 +448,7 @@ impl<'a> CommandContext<'a> {
         self.effects.writes.insert(links, place, row);
     }
 
-    /// Notes whether a row could be moved: why not, if it could not.
+    /// Records whether a row was moved. `why` is the failure, if any.
     fn note_moved(&mut self, course: Course<'a>, key: &[u8], why: Option<&Failure>) -> Result<(), Misuse> {
         let news = self.indexing.iter().flat_map(|indexing| &indexing.moves);
         let is_clean = course.one().failed == 0 && news.into_iter().all(|(_, news)| news.failed == 0);
@@ -480,7 +484,7 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Rows that want the same place are counted with the first move that leads there.
+    /// Returns the counters for key conflicts. Conflicts are attributed to the first move that has the same target.
     fn news_of(&mut self, course: Course<'_>) -> &mut News {
         let first = (0..course.number).find(|first| course.moving.clash(*first, course.number));
         let indexing = self.indexing.get_or_insert_default();
@@ -488,10 +492,11 @@ impl<'a> CommandContext<'a> {
     }
 }
 
-/// Pairs that are looked at where one row is to have one place: each move may have one.
+/// The maximum number of links read for one row. Each move can contribute one link.
 const PAIRS_MAX: usize = limits::MOVES_MAX + 1;
 
-/// What a program is given; `target` is left out where it decides on the place. None: it could not be read.
+/// Builds a program's JSON input. `target` is omitted for key programs. Returns `None` if the key is not UTF-8 or a
+/// document is not JSON.
 pub(super) fn question(key: &[u8], document: Option<&[u8]>, target: Option<Option<&[u8]>>) -> Option<Vec<u8>> {
     let mut question = format!("{{\"key\":{}", quoted(std::str::from_utf8(key).ok()?)).into_bytes();
     for (name, value) in [("document", Some(document)), ("target", target)] {
@@ -509,7 +514,7 @@ pub(super) fn question(key: &[u8], document: Option<&[u8]>, target: Option<Optio
     Some(question)
 }
 
-/// Asks a query of a version for a document, as [`crate::transform`] asks for one of a program.
+/// Runs a version's query to produce a document, as [`crate::transform`] does for a jq program.
 fn ask(
     version: &ApplicationVersion,
     applications: &mut dyn Applications,

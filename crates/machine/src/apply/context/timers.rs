@@ -1,4 +1,4 @@
-//! Timers within a command: set, looked at and called off as rows of a table that is none.
+//! Timers within a command. They are set, read and cancelled as rows of a virtual table.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::timers::{TIMER_TABLE, TIMERS, Timer, due_key, failure_key, key_of, pa
 use crate::{Cause, Feature, Misuse, Pair, Row, Shape, TimeMs, limits};
 
 impl CommandContext<'_> {
-    /// Whether that names the application's timers.
+    /// Returns whether `table` is the virtual timer table.
     pub(super) fn names_timers(&self, table: &str) -> bool {
         table == TIMERS && self.tables.catalog.has(Feature::Timers)
     }
@@ -18,7 +18,7 @@ impl CommandContext<'_> {
         &self.tables.version.manifest.application
     }
 
-    /// What a timer says, if there is one.
+    /// Returns a timer's document, if the timer exists.
     pub(super) fn timer(&self, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
         if key.len() > limits::KEY_BYTES_MAX {
             return Ok(None);
@@ -27,13 +27,13 @@ impl CommandContext<'_> {
         Ok(timer.map(|(_, document)| document))
     }
 
-    /// When a timer is due, and what it says.
+    /// Returns a timer's due time and document.
     pub(super) fn timer_of(&self, owner: &str, key: &[u8]) -> Result<Option<(TimeMs, Bytes)>, Misuse> {
         let row = self.row(TIMER_TABLE, &key_of(owner, key))?;
         Ok(row.and_then(|row| parts(&row.document)))
     }
 
-    /// Sets a timer in the place of one that may be there; none: calls that off.
+    /// Sets a timer, replacing any with the same key. Cancels the timer if `document` is `None`.
     pub(super) fn set_timer(&mut self, key: &[u8], document: Option<&[u8]>) -> Result<(), Misuse> {
         if key.is_empty() || key.len() > limits::KEY_BYTES_MAX {
             let bytes = key.len() as u64;
@@ -64,7 +64,7 @@ impl CommandContext<'_> {
         self.put_timer(&manifest.application, key, timer)
     }
 
-    /// Puts one in the place of what is there; none: takes that away.
+    /// Replaces the stored rows of a timer, or deletes them if `at` is `None`.
     pub(super) fn put_timer(&mut self, owner: &str, key: &[u8], at: Option<(TimeMs, &[u8])>) -> Result<(), Misuse> {
         let before = self.timer_of(owner, key)?;
         if before.is_none() && at.is_none() {
@@ -81,7 +81,7 @@ impl CommandContext<'_> {
         };
         match at {
             Some((at, document)) => {
-                // One of long ago must not come before all that have waited since.
+                // A timer set in the past must not run before timers that are already waiting.
                 let at = at.max(self.time);
                 let due = due_key(at, owner, key);
                 self.effects.writes.insert(TIMER_TABLE, &due, row(Bytes::new()));
@@ -95,7 +95,7 @@ impl CommandContext<'_> {
         Ok(())
     }
 
-    /// The application's timers in order of key. See [`CommandContext::scan_page`].
+    /// Returns the application's timers in key order. See [`CommandContext::scan_page`].
     pub(super) fn scan_timers(
         &mut self,
         (start, end): (&[u8], Option<&[u8]>),

@@ -1,4 +1,4 @@
-//! Changes that go on without voters that are down, from level 2 on.
+//! Tests of changes that proceed without unavailable voters, which requires level 2.
 
 use std::collections::BTreeSet;
 
@@ -96,7 +96,7 @@ fn no_change_goes_on_without_a_majority() {
     assert_eq!(run.without(change, DOWN), Ok(()));
     run.members([1, 2, 3, 4]);
     assert_eq!(run.waits_for(change), [NodeId(4)]);
-    // One of two voters is no majority: both count again.
+    // One of two voters is not a majority, so both are required again.
     run.members([1, 3]);
     assert_eq!(run.waits_for(change), DOWN);
 }

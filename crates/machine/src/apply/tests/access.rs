@@ -1,4 +1,4 @@
-//! Who may do what, as the log has it.
+//! Tests of authorization during apply.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Run {
         self.asks(caller, Body::ChangeAccess(asked))
     }
 
-    /// A cluster in which ada administers and bob sends commands.
+    /// Creates a cluster that requires credentials, in which ada is an administrator and bob is a client.
     pub(super) fn closed() -> Run {
         let mut run = Run::at(Level(2));
         run.switched(1, 1, &[]);

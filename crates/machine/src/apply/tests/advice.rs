@@ -1,8 +1,8 @@
-//! What a refusal says that may be done with a change is what the change takes at its stage.
+//! Tests that a rejection suggests exactly the steps that the change accepts in its current stage.
 
 use super::*;
 
-/// Version 2 planned over version 1, and at that stage.
+/// Plans an upgrade from version 1 to version 2, and advances it to `stage`.
 fn at(stage: Stage) -> (Run, ChangeId) {
     let mut run = Run::new();
     run.switched(1, 1, &[]);

@@ -1,4 +1,4 @@
-//! Old versions leave the catalog, and remain readable.
+//! Tests that old versions move from the catalog to the archive, and remain readable.
 
 use super::level::enable;
 use super::*;

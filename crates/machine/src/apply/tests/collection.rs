@@ -1,4 +1,4 @@
-//! Code that nobody can call any more, and modules that nothing needs.
+//! Tests of retiring versions that can no longer be called, and of deleting unused modules.
 
 use proptest::prelude::*;
 
@@ -15,7 +15,7 @@ impl Run {
         needed.map(|version| version.manifest.version.0).collect()
     }
 
-    /// What the leader does of its own accord.
+    /// Retires every eligible version, as the leader does in the background.
     fn let_go(&mut self) {
         while let Some(asked) = self.machine.catalog().to_let_go() {
             let version = asked.version;
@@ -54,7 +54,7 @@ impl Run {
         }))
     }
 
-    /// The next module that the leader would delete, long after all that was done.
+    /// Advances time past the idle period, and returns the next module that the leader would delete.
     fn unneeded(&mut self) -> Option<Digest> {
         self.time += crate::limits::MODULE_IDLE_MS;
         self.control(Body::Tick);
@@ -82,7 +82,7 @@ fn a_version_is_let_go_once_there_is_no_way_back_to_it() {
     run.let_go();
     assert_eq!(run.kept(), [1, 2]);
     run.step(second, Step::Finalize);
-    // Its rows lie there in the old shape; the new version reads them itself.
+    // Rows in the old shape remain, but the new version converts them itself.
     run.let_go();
     assert_eq!((run.kept(), run.needed()), (vec![2], vec![2]));
     assert_eq!(run.outcome("put", "a 2"), "applied 2/1");
@@ -117,7 +117,7 @@ fn a_version_that_may_be_called_is_not_let_go() {
     assert_eq!(asked("nobody", 1), "nothing_to_let_go");
 }
 
-/// Version 2, which wrote these rows, was taken back.
+/// Returns a cluster in which version 2 wrote `rows` and was then reverted.
 fn taken_back(rows: &[&str]) -> Run {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
@@ -141,7 +141,7 @@ fn a_version_that_was_taken_back_stays_as_long_as_rows_of_its_shape_do() {
     assert_eq!(run.kept(), [1]);
     assert_eq!(run.outcome("put", "b 4"), "applied 2");
 
-    // What cannot be brought back stays in its shape, and needs what reads it.
+    // A row that cannot be converted back retains its shape, so the version that reads it is still needed.
     let mut run = taken_back(&["b 2"]);
     let id = run.machine.catalog().applications["notes"].tables["notes"];
     let unfit = Row {
@@ -159,7 +159,7 @@ fn what_was_let_go_is_not_asked_for_again_by_what_comes_later() {
     let mut run = taken_back(&["b 2"]);
     run.convert_all();
     run.let_go();
-    // The mended one has the shape of the one that was taken back.
+    // The fixed version has the same shape as the reverted one.
     let mended = run.switched(5, 2, &[1]);
     assert_eq!(run.outcome("put", "b 5"), "applied 2/2");
     run.step(mended, Step::Revert);
@@ -169,7 +169,7 @@ fn what_was_let_go_is_not_asked_for_again_by_what_comes_later() {
     run.convert_all();
     run.let_go();
     assert_eq!(run.kept(), [1]);
-    // The very same again: it is needed from its switch on, and not before.
+    // When the same version is planned again, it becomes callable only at its switch.
     let again = run.planned(5, 2, &[1]);
     assert_eq!((run.kept(), run.needed()), (vec![1], vec![1, 5]));
     run.ready(1, again);
@@ -196,7 +196,7 @@ fn a_version_removed_with_its_application_is_called_by_nobody() {
     run.control(remove());
     run.let_go();
     assert_eq!(run.kept(), [0; 0]);
-    // It comes back, with its data.
+    // Reinstalling the application restores access to its data.
     run.switched(1, 1, &[]);
     assert_eq!((run.kept(), run.outcome("put", "a 2")), (vec![1], "applied 1".into()));
     run.control(remove());
@@ -208,7 +208,7 @@ fn a_version_removed_with_its_application_is_called_by_nobody() {
     assert!(run.machine.catalog().let_go.is_empty());
 }
 
-/// What may come next, in any order: what is refused changes nothing.
+/// An operation in a random sequence. Any order is valid, because a rejected operation has no effect.
 #[derive(Debug, Clone)]
 enum Next {
     Put(u8),
@@ -244,7 +244,7 @@ impl Run {
                     "{told}"
                 );
             }
-            // Odd ones have shape 1, and each reads both.
+            // Odd versions have shape 1. Every version reads both shapes.
             Next::Plan(version) => {
                 let shape = 1 + (version + 1) as u16 % 2;
                 drop(self.plan(*version, shape, &[3 - shape]));
@@ -276,7 +276,7 @@ impl Run {
 }
 
 proptest! {
-    /// Code that was let go is gone in these tests: an entry that asked for it would stop every node.
+    /// The test harness deletes retired code, so an entry that needed it would park every node.
     #[test]
     fn no_entry_asks_for_what_was_let_go(steps in proptest::collection::vec(next(), 0..80)) {
         let mut run = Run::new();
@@ -284,7 +284,7 @@ proptest! {
         for next in &steps {
             run.act(next);
         }
-        // What is there can be read, too.
+        // All existing rows must still be readable.
         run.let_go();
         if run.machine.catalog().in_force("notes").is_some() {
             for key in 0..7 {
@@ -306,7 +306,7 @@ fn a_module_goes_when_no_version_needs_it_and_a_while_has_passed() {
     run.ready(2, first);
     run.step(first, Step::Switch);
     run.step(first, Step::Finalize);
-    // Nobody planned with the second yet, and may.
+    // No plan uses the second module yet, but one still may.
     assert_eq!(run.drop_module(two), "module_needed");
     assert_eq!(run.machine.catalog().module_to_drop(run.machine.time()), None);
     let Decision::Planned(second) = run.plan_module(2, two) else {
@@ -332,10 +332,10 @@ fn a_module_goes_when_no_version_needs_it_and_a_while_has_passed() {
     assert_eq!(run.unneeded(), None);
     assert!(Machine::module_bytes(&run.rows, one).unwrap().is_empty());
     assert_eq!(Machine::module_bytes(&run.rows, two).unwrap(), b"two");
-    // Whoever sends what is here already is about to plan with it, too.
+    // Uploading an existing module again also restarts its idle period.
     run.send_module(b"two");
     assert_eq!(run.machine.catalog().modules[&two].since, run.machine.time());
-    // A version of that code would have to send it again.
+    // A deleted module must be uploaded again before a plan can use it.
     let refused = run.plan_module(3, one);
     assert!(
         matches!(

@@ -1,8 +1,9 @@
-//! Commands in versions of before, brought into those that are taken.
+//! Tests of upcasts, which convert old command payloads to an accepted version.
 
 use super::*;
 
-/// A program adds itself to the document; `fail` refuses, `loop` uses up its fuel.
+/// A mock transform that appends the program's text to the document. The program `fail` refuses, and `loop` exhausts
+/// its fuel.
 pub(super) fn transformed(call: &Call<'_>) -> CallOutcome {
     let Call::Query { payload, .. } = call else {
         return CallOutcome::Trapped(Trap::Guest);
@@ -26,7 +27,8 @@ fn upcast(from: u16, to: u16, program: &str) -> Upcast {
 }
 
 impl Run {
-    /// With application `transform`, and version 1 in force, which takes version 1 of each command.
+    /// Creates a cluster with the `transform` application. Version 1 of `notes` is active, and accepts version 1 of
+    /// each command.
     pub(super) fn with_transform() -> Run {
         let mut run = Run::new();
         let transform = Manifest {
@@ -47,7 +49,7 @@ impl Run {
         run
     }
 
-    /// Plans version 2, which takes only version 3 of `put`.
+    /// Plans version 2, which accepts only version 3 of `put`.
     fn plan_contracted(&mut self, safeguards: Safeguards, upcasts: Vec<Upcast>) -> Decision {
         let mut manifest = Run::manifest(2, 1, &[]);
         manifest.commands[0].versions = vec![3];
@@ -79,7 +81,7 @@ impl Run {
     }
 }
 
-/// Why something was refused.
+/// Returns the message of a rejection.
 fn reason(decision: &Decision) -> &str {
     match decision {
         Decision::Refused { reason, .. } => reason,
@@ -112,7 +114,7 @@ fn a_client_that_still_sends_an_older_version_is_served_by_programs() {
         matches!(&unknown, Outcome::Failed(failure) if failure.code() == FailureCode::UnknownCommandVersion),
         "{unknown:?}"
     );
-    // What came through by a program must come through in the next version, too.
+    // The next version must also accept the payload versions that were upcast.
     let mut next = Run::manifest(3, 1, &[]);
     next.commands[0].versions = vec![3];
     let change = run
@@ -176,7 +178,7 @@ fn programs_need_what_runs_them_and_that_cannot_be_removed_under_them() {
     assert_eq!(refusal(&contradicting), "manifest_invalid");
     run.contracted(Safeguards::default(), vec![upcast(1, 3, "!")]);
     assert_eq!(refusal(&run.remove(TRANSFORM, "")), "still_needed");
-    // An entry whose code is not here is not begun.
+    // The node parks before it starts an entry whose code is unavailable.
     run.notes.missing = Some(TRANSFORM);
     let request = Request {
         caller: None,
@@ -224,7 +226,7 @@ fn what_runs_programs_is_removed_once_nobody_has_any_and_until_then_it_is_said_w
     );
     assert!(matches!(run.purge(), Decision::Done { .. }));
     assert!(matches!(run.remove(TRANSFORM, ""), Decision::Done { .. }));
-    // A contract without programs asks for nothing.
+    // A contract without programs does not need the transform application.
     let mut run = Run::with_transform();
     let mut manifest = Run::manifest(2, 1, &[]);
     manifest.commands[0].versions = vec![1, 3];

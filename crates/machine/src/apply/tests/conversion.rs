@@ -1,9 +1,9 @@
-//! Rows brought into the newest shape, batch after batch.
+//! Tests of the background conversion of rows to the current shape.
 
 use super::*;
 
 impl Run {
-    /// A few rows in shape 1, and version 2 with shape 2 here to stay.
+    /// Creates `rows` rows in shape 1, and finalizes version 2, which uses shape 2.
     fn finalized(rows: u32) -> Run {
         let mut run = Run::new();
         run.switched(1, 1, &[]);
@@ -32,7 +32,7 @@ impl Run {
         rows.map(|(_, row)| row.shape.0).collect()
     }
 
-    /// Rows in shape 1, as if they had lain there.
+    /// Inserts rows in shape 1 directly into the state.
     pub(super) fn put_rows(&mut self, count: usize, document: &[u8]) {
         let id = self.machine.catalog().applications["notes"].tables["notes"];
         for row in 0..count {
@@ -43,7 +43,7 @@ impl Run {
         }
     }
 
-    /// Sums up the rows anew: what the running digest must be.
+    /// Recomputes the row digest from scratch, for comparison with the incremental digest.
     pub(super) fn summed(&self) -> u128 {
         let mut digest = StateDigest::default();
         for ((table, key), row) in self
@@ -168,7 +168,8 @@ fn it_is_paused_and_paced_by_entries_and_begins_anew_where_a_version_wrote_behin
     assert!(steer(&mut run, None, Some(crate::limits::CONVERSION_RATE_MAX + 1)).contains("rows a second"));
     assert_eq!(steer(&mut run, Some(false), None), "done");
     assert!(run.batch(1).is_some());
-    // While version 5 can be taken back nothing is converted; what it wrote behind the place that was reached is found then.
+    // Conversion is suspended while version 5 can be reverted. It then restarts, and finds the rows that version 5
+    // wrote before the cursor.
     let change = run.switched(5, 1, &[2]);
     run.outcome("put", "k0 behind");
     assert_eq!(run.shapes(), [1, 2, 1, 1]);

@@ -1,4 +1,4 @@
-//! Events in more than one version, and consumers that are pinned to one.
+//! Tests of event versions, and of consumers that are pinned to a version.
 
 use super::*;
 
@@ -47,7 +47,7 @@ impl Run {
         change
     }
 
-    /// Makes the consumer, if need be, and pins it.
+    /// Creates the consumer if necessary, and pins it.
     fn pin(&mut self, consumer: &str, version: Option<u16>) -> Decision {
         self.control(Body::CommitConsumer(CommitConsumer {
             stream: STREAM.into(),
@@ -90,7 +90,7 @@ fn events_carry_the_version_of_whoever_emitted_them_and_come_down_from_it() {
         run.emitted(),
         [("one".into(), 1), ("two".into(), 3), ("three".into(), 1)]
     );
-    // Version 1 answers again, and says nothing of version 3; those who read what is there are served all the same.
+    // Version 1 is active again and has no downcasts, but the existing events of version 3 can still be downcast.
     let catalog = run.machine.catalog().clone();
     assert_eq!(catalog.event_version(STREAM), 1);
     let down = |from, to| {
@@ -158,10 +158,10 @@ fn a_version_that_does_not_serve_a_pinned_consumer_is_refused_unless_it_says_why
     assert_eq!(run.step(change, Step::Abort), "done");
     let change = run.emitting(2, events(2, &[(2, 1, "!")]), Safeguards::default());
     assert_eq!(run.step(change, Step::Finalize), "done");
-    // What is read in version 2 now would come in version 1 again.
+    // This version would emit version 1 again, although readers now receive version 2.
     let backwards = run.plan_emitting(3, EventContract::default(), Safeguards::default());
     assert_eq!(code(&backwards), "events_unserved");
-    // The consumer learns version 2; then nobody needs the program.
+    // Once the consumer is pinned to version 2, the downcast is no longer needed.
     assert_eq!(code(&run.pin("audit", Some(2))), "done");
     run.emitting(3, events(2, &[]), Safeguards::default());
 }
@@ -185,7 +185,7 @@ fn a_consumer_is_pinned_to_what_it_can_be_given_and_no_longer_than_it_is_there()
     let Decision::Planned(change) = run.plan_emitting(2, events(2, &[]), Safeguards::default()) else {
         panic!("not planned");
     };
-    // The change was planned before, and would leave it without events.
+    // The planned change could not serve this pin.
     assert_eq!(code(&run.pin("audit", Some(1))), "event_version_unserved");
     assert_eq!(run.step(change, Step::Abort), "done");
     let second = run.emitting(2, events(2, &[(2, 1, "!")]), Safeguards::default());
@@ -194,7 +194,8 @@ fn a_consumer_is_pinned_to_what_it_can_be_given_and_no_longer_than_it_is_there()
     assert_eq!(code(&run.pin("audit", None)), "done");
     assert_eq!(run.step(second, Step::Finalize), "done");
     let third = run.emitting(3, events(3, &[(3, 1, "?")]), Safeguards::default());
-    // Version 2 serves it, too, should the change be taken back; nothing serves version 2 now.
+    // Application version 2 could also serve event version 1 after a revert. The active version cannot serve event
+    // version 2.
     assert_eq!(code(&run.pin("audit", Some(1))), "done");
     assert_eq!(code(&run.pin("audit", Some(2))), "event_version_unserved");
     assert_eq!(run.step(third, Step::Revert), "done");

@@ -77,7 +77,7 @@ impl Run {
         }
     }
 
-    /// Switches to a version with these safeguards, and this change to the usual manifest.
+    /// Switches to a version with the given safeguards. `edit` modifies the default manifest.
     pub(super) fn switch_with(&mut self, version: u32, safeguards: Safeguards, edit: fn(&mut Manifest)) -> ChangeId {
         let mut manifest = Run::manifest(version, 1, &[]);
         edit(&mut manifest);

@@ -1,4 +1,5 @@
-//! An engine that fails as it converts a row: nobody's answer, and no row that cannot be read.
+//! Tests that an engine failure during row conversion stops the node. It must not become a reply, or be reported as an
+//! unreadable row.
 
 use super::*;
 
@@ -12,7 +13,7 @@ impl Applications for Broken {
     fn end_entry(&mut self) {}
 }
 
-/// What comes of an entry where no row can be converted.
+/// Applies an entry with a converter whose engine always fails.
 fn applied(run: &mut Run, body: Body) -> Result<Output, Stop> {
     let time = TimeMs(run.time);
     let mut world = World {
@@ -37,7 +38,7 @@ fn put(text: &'static str) -> Body {
     }])
 }
 
-/// A row in shape 1, and version 2 with shape 2 in force.
+/// Returns a cluster with a row in shape 1, in which version 2 (shape 2) is active.
 fn reshaped() -> (Run, ChangeId) {
     let mut run = Run::new();
     run.switched(1, 1, &[]);

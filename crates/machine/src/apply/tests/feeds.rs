@@ -1,4 +1,4 @@
-//! Feeds: each change of the rows of a table that somebody follows.
+//! Tests of table feeds.
 
 use super::*;
 
@@ -11,7 +11,7 @@ impl Run {
         }))
     }
 
-    /// Key, and command with document, of each change since there is a feed.
+    /// Returns every change in the feed: the row's key, and the command with the new document.
     pub(super) fn changes(&self) -> Vec<(String, String)> {
         let feed = feed_of("notes", "notes");
         let events = self.rows.events.iter().filter(|(stream, _)| *stream == feed);
@@ -40,7 +40,7 @@ fn each_change_is_told_once_the_feed_is_on() {
     run.outcome("trap", "a three");
     run.outcome("put", "a gone");
     run.outcome("put", "a gone");
-    // Asked for again, it goes on as it was.
+    // Enabling the feed again has no effect.
     run.switch_feed("notes", true);
     assert_eq!(run.machine.catalog().feed("notes", "notes").unwrap().since, since);
     let told = |key: &str, what: &str| (key.to_owned(), what.to_owned());

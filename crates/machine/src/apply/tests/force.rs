@@ -1,8 +1,9 @@
-//! A version that takes over without an entry.
+//! Tests of forcing a version to become active without a log entry.
 
 use super::*;
 
-/// What a plan of the version would be refused for, or why it cannot be tried.
+/// Forces a version. Returns the codes with which a normal plan would be rejected, or an error if the version cannot be
+/// forced.
 fn force(run: &mut Run, version: u32, shape: u16, converts: &[u16]) -> Result<Vec<&'static str>, &'static str> {
     force_manifest(run, Run::manifest(version, shape, converts))
 }
@@ -30,7 +31,7 @@ fn a_forced_version_answers_from_the_next_entry_on_and_takes_no_index() {
     assert_eq!(run.stored("a"), "one in shape 1");
     assert_eq!(run.stored("b"), "2/two in shape 2");
     assert_eq!(run.outcome("put", "a three"), "applied 2/one");
-    // There is no way back that writes would have to keep open.
+    // A forced version cannot be reverted, so writes need not be convertible back.
     assert_eq!(run.outcome("put", "a bad"), "applied 2/three");
 }
 

@@ -1,4 +1,5 @@
-//! Entries that nobody of good will wrote, applied: no panic, and what stops leaves everything as it was.
+//! Fuzz tests that apply mutated entries. Apply must not panic, and an entry that stops the node must leave the state
+//! unchanged.
 
 use proptest::prelude::*;
 
@@ -66,7 +67,7 @@ proptest! {
                 prop_assert_eq!(run.machine.applied(), applied.next());
             }
         }
-        // Whatever came of them, the next good entry is applied.
+        // A valid entry must still be applied afterwards.
         prop_assert!(run.entry(Body::Tick).is_ok());
     }
 

@@ -1,4 +1,4 @@
-//! Indexes of tables: kept in line, filled, and dropped.
+//! Tests of maintaining, backfilling and dropping secondary indexes.
 
 mod unique;
 
@@ -35,7 +35,7 @@ impl Run {
         }))
     }
 
-    /// Plans a version, which every voter can run.
+    /// Plans a version, and reports every voter as ready.
     fn prepared(&mut self, version: (u32, u16, &[u16]), indexes: &[TableIndex]) -> ChangeId {
         let Decision::Planned(change) = self.plan_indexed(version, indexes) else {
             panic!("not planned");
@@ -45,7 +45,7 @@ impl Run {
         change
     }
 
-    /// Puts the next rows into an index, if there are any to be put.
+    /// Backfills the next batch of an index. Returns `false` if no rows remain.
     fn fill(&mut self, rows: u64) -> bool {
         let Some(fill) = next_fill(self.machine.catalog(), "notes", rows) else {
             return false;
@@ -59,7 +59,7 @@ impl Run {
         report.blockers.iter().map(|blocker| blocker.what.to_string()).collect()
     }
 
-    /// The keys of the rows that an index gives.
+    /// Returns the row keys that an index scan yields.
     fn scanned(&self, index: &str, wanted: &str) -> Vec<String> {
         let read = Read::Scan {
             application: "notes".into(),
@@ -79,7 +79,7 @@ impl Run {
         }
     }
 
-    /// What is stored of indexes, by what holds them.
+    /// Returns the stored indexes, each with the id of its storage table.
     fn stored_indexes(&self) -> Vec<(TableId, StoredIndex)> {
         let indexes = self.machine.catalog().indexes.get("notes").into_iter();
         let stored = indexes.flat_map(|indexes| &indexes.stored);
@@ -90,7 +90,7 @@ impl Run {
         self.rows.rows.keys().filter(|(id, _)| *id == table).count()
     }
 
-    /// The index holds what the rows say, and the digest what all rows do.
+    /// Asserts that every index matches its table, and that the digest matches all rows.
     fn check_indexes(&self) {
         assert_eq!(self.machine.digest().rows, self.summed());
         for (id, index) in self.stored_indexes() {
@@ -181,7 +181,7 @@ fn a_unique_index_refuses_a_command_that_leaves_two_alike() {
         r#"refused {"code":"duplicate","reason":"rows \"c\\\\n\" and \"a\" of table notes would have the same values in its unique index mail"}"#
     );
     run.check_indexes();
-    // One that lacks the field is like no other.
+    // Rows without the field never conflict.
     assert_eq!(run.outcome("put", "d {}"), "applied ");
     assert_eq!(run.outcome("put", "e {}"), "applied ");
     run.notes.act = Some(|context| {
@@ -207,7 +207,7 @@ fn a_version_to_come_waits_until_its_index_has_all_rows() {
     );
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert!(run.fill(2));
-    // Writes are carried over, whether the filling has come by or not, and those that are alike hurt nobody yet.
+    // Writes update the index on both sides of the backfill cursor. Duplicates are not refused yet.
     run.outcome("put", r#"k0 {"mail":9}"#);
     run.outcome("put", r#"k4 {"mail":9}"#);
     run.outcome("put", "k3 gone");
@@ -221,7 +221,7 @@ fn a_version_to_come_waits_until_its_index_has_all_rows() {
     assert_eq!(run.step(change, Step::Switch), "done");
     run.check_indexes();
     assert!(run.outcome("put", r#"k5 {"mail":8}"#).starts_with("refused"));
-    // The version before never asked for that, and goes on without it.
+    // The previous version does not declare the index, so the revert drops it.
     assert_eq!(run.step(change, Step::Revert), "done");
     assert_eq!(run.outcome("put", r#"k5 {"mail":8}"#), "applied ");
     assert_eq!(run.stored_indexes(), []);
@@ -336,7 +336,8 @@ fn an_index_over_another_shape_is_filled_before_and_the_one_before_is_kept_until
     let change = run.prepared((2, 2, &[1]), &[index("owner", "/holder", false)]);
     while run.fill(10) {}
     assert!(run.blocked_by(change)[0].contains("1 row cannot be brought into its shape (\"b\": "));
-    // A write that the version to come cannot read fails nobody, and one that it can mends it.
+    // A write that the upcoming version cannot read still succeeds. Rewriting the row in a readable form clears the
+    // blocker.
     assert!(run.outcome("put", r#"c {"owner":"torn"}"#).starts_with("applied"));
     assert!(run.blocked_by(change)[0].contains("2 rows"));
     run.outcome("put", "c gone");
@@ -349,7 +350,7 @@ fn an_index_over_another_shape_is_filled_before_and_the_one_before_is_kept_until
     assert_eq!(run.step(change, Step::Revert), "done");
     assert_eq!(run.scanned("owner", r#"{"equals":"Cyd"}"#), ["c"]);
     assert_eq!(run.stored_indexes().len(), 1);
-    // And again, for good.
+    // A second upgrade must backfill the index again.
     let change = run.prepared((3, 2, &[1]), &[index("owner", "/holder", false)]);
     assert_eq!(run.blocked_by(change).len(), 1);
 }

@@ -6,7 +6,7 @@ use crate::limits::*;
 use crate::{Body, Caller, Decision, Level, Machine, Offset, TimeMs};
 
 impl Run {
-    /// With a topic `t` of two partitions.
+    /// Creates a cluster with a topic `t` that has two partitions.
     pub(super) fn with_topic(configs: &[(&str, &str)]) -> Run {
         let mut run = Run::at(Level(2));
         assert_eq!(run.create("t", 2, configs), "done");
@@ -43,7 +43,7 @@ impl Run {
         self.ask_as("bob", operation)
     }
 
-    /// Starts again from what was saved, lets time pass, and does what the leader would.
+    /// Restarts from the saved state, advances time by `ms`, and runs the cleanup steps that the leader would propose.
     pub(super) fn clean_after(&mut self, ms: u64) {
         self.machine.save(&mut self.rows);
         let loaded = Machine::load(&self.rows).unwrap();
@@ -72,7 +72,7 @@ impl Run {
     }
 }
 
-/// Two records for `t`.
+/// Builds a produce operation with two records for `t`.
 fn batch(producer: u64, epoch: u16, first: u32) -> Operation {
     let (sequenced, load) = (
         Some(Sequenced { producer, epoch, first }),
@@ -91,7 +91,7 @@ fn batch(producer: u64, epoch: u16, first: u32) -> Operation {
     }
 }
 
-/// Each as `key=value`, or a key alone for a tombstone.
+/// Builds a produce operation. Each record is `key=value`, or only a key for a tombstone.
 pub(super) fn keyed(topic: &str, sequenced: Option<Sequenced>, records: &[&str]) -> Operation {
     let records = records.iter().map(|record| {
         let mut parts = record.split('=').map(|part| part.to_owned().into());

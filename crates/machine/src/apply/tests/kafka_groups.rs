@@ -1,4 +1,4 @@
-//! Consumer groups, entry by entry.
+//! Tests of Kafka consumer groups.
 
 use super::Run;
 use crate::Offset;
@@ -13,7 +13,7 @@ impl Run {
         })
     }
 
-    /// Phase, generation, and each member with its assignment.
+    /// Formats the group's phase, its generation, and each member's assignment.
     fn group(&self) -> String {
         let group = &self.machine.kafka().groups["G/1"];
         let members = group

@@ -1,11 +1,11 @@
-//! Tables that come and go with versions keep their rows, from level 2 on.
+//! Tests that, from level 2, a table retains its rows when a version drops it.
 
 use super::*;
 use crate::change::{Verdict, preview};
 
 const LEVELS: [Level; 2] = [Level(1), Level(2)];
 
-/// A version that names these tables beside `notes`.
+/// Returns a manifest that declares `tables` in addition to `notes`.
 fn with_tables(version: u32, tables: &[(&str, u16)]) -> Manifest {
     let mut manifest = Run::manifest(version, 1, &[]);
     manifest.tables.extend(tables.iter().map(|(name, shape)| TableSpec {
@@ -29,7 +29,7 @@ impl Run {
 
     fn finalize_tables(&mut self, version: u32, tables: &[(&str, u16)]) {
         let change = self.brought_in(version, tables);
-        // An installation has nothing to go back to.
+        // A first installation cannot be reverted, so it needs no finalization.
         if version > 1 {
             assert_eq!(self.step(change, Step::Finalize), "done");
         }
@@ -46,7 +46,7 @@ impl Run {
         self.notes.act = None;
     }
 
-    /// What the version in force finds there.
+    /// Returns the test row in the active version's `totals` table.
     fn total(&self) -> Option<&[u8]> {
         let id = *self.machine.catalog().applications["notes"].tables.get("totals")?;
         let row = self.rows.rows.get(&(id, b"ada".to_vec()))?;
@@ -166,7 +166,7 @@ fn a_kept_table_is_purged_by_name_and_only_then_begins_empty() {
             .contains("version 1 of notes uses table totals")
     );
     let change = run.brought_in(2, &[]);
-    // The way back leads to its rows.
+    // A revert would still need the table's rows.
     assert_eq!(refused(run.purge_totals()).0, "change_running");
     assert_eq!(run.step(change, Step::Finalize), "done");
     let digest = run.machine.digest().rows;
@@ -198,7 +198,8 @@ fn a_large_kept_table_is_purged_in_pieces() {
 }
 
 impl Run {
-    /// Plans a version that reads a table in that shape and converts no other.
+    /// Plans a version that declares `table` in `shape`, and converts from no other shape. Returns the rejection code,
+    /// if any.
     fn plan_blind(&mut self, version: u32, table: &str, shape: u16) -> Option<&'static str> {
         let blind = TableSpec {
             converts: vec![],
@@ -234,7 +235,8 @@ fn every_table_that_had_a_name_at_level_1_is_found_when_the_level_is_raised() {
     run.write_total();
     let first = run.machine.catalog().applications["notes"].tables["totals"];
     run.finalize_tables(2, &[]);
-    // Empty at level 1, and dropped as well, or in force when the level is raised.
+    // At level 1, each redeclaration creates an empty table. One is dropped again, and one is active when the level is
+    // raised.
     for dropped in [true, false] {
         run.finalize_tables(run.next_version(), &[("totals", 2)]);
         if dropped {
@@ -251,7 +253,7 @@ fn every_table_that_had_a_name_at_level_1_is_found_when_the_level_is_raised() {
     run.finalize_tables(9, &[(&found, 2)]);
     assert_eq!(run.machine.catalog().applications["notes"].tables[&found], first);
     assert!(run.machine.catalog().kept_table("notes", &found).is_none());
-    // What was written under the new name counts as what was written under the old one.
+    // Shapes written under the new name count like those written under the old name.
     run.finalize_tables(10, &[(&found, 3)]);
     assert_eq!(run.plan_blind(11, &found, 2), Some("shape_not_converted"));
 }

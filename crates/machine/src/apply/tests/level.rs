@@ -1,4 +1,4 @@
-//! Levels: raised once every member knows them, held, and raised without members that are gone.
+//! Tests of raising the level, holding it, and raising it without unavailable members.
 
 use super::*;
 
@@ -70,7 +70,8 @@ fn a_member_that_holds_the_level_looks_to_every_release_like_one_that_does_not_k
     assert_eq!(run.raise(Body::RaiseLevel(Level(2))), Err("level_unknown_to_member"));
     assert!(run.machine.catalog().hold_level().is_empty(), "all hold it already");
     assert_eq!(run.machine.catalog().cluster.nodes[&NodeId(2)].holds(), Some(Level(2)));
-    // One goes back to the first release, and registers as that does: the other holds it still.
+    // One member is downgraded to the first release, whose registration clears its hold. The other member still holds
+    // the level.
     run.knows(12, "b", 1);
     run.knows(12, "b", 2);
     assert_eq!(run.blockers([]), Some(vec![Some(NodeId(1))]));

@@ -1,4 +1,4 @@
-//! What a command, an entry or a cluster may be at most: just at each limit, and just past it.
+//! Tests of the limits on commands, entries and clusters, at each limit and just beyond it.
 
 use super::*;
 use crate::limits::{
@@ -7,7 +7,7 @@ use crate::limits::{
 };
 
 impl Run {
-    /// What comes of a command that acts like this.
+    /// Runs a command that calls `act`, and returns its outcome.
     fn acts(&mut self, act: Act) -> String {
         self.notes.act = Some(act);
         let outcome = self.outcome("put", "");
@@ -37,7 +37,7 @@ impl Run {
         }
     }
 
-    /// Lays rows of a table down as if commands had written them.
+    /// Inserts rows directly into the state, as if commands had written them.
     fn lay(&mut self, count: usize, document_bytes: usize) {
         let id = self.machine.catalog().applications["notes"].tables["notes"];
         for nth in 0..count {
@@ -89,7 +89,7 @@ fn keys_documents_and_events_are_bounded() {
     );
 }
 
-/// Stores have limits of their own: ours panics on a key of 64 KiB, which would fell every replica at the same entry.
+/// The real store panics on a 64 KiB key, which would crash every replica at the same entry.
 #[test]
 fn a_key_that_no_row_can_have_never_reaches_the_store() {
     struct Strict(Rows);
@@ -140,7 +140,7 @@ fn a_key_that_no_row_can_have_never_reaches_the_store() {
         assert_eq!(context.get("notes", &long)?, None);
         context.delete("notes", &long)?;
         let keys = |pairs: Vec<Pair>| pairs.into_iter().map(|(key, _)| key).collect::<Vec<_>>();
-        // The longest key comes before anything that is longer still.
+        // The longest valid key sorts before any longer bound.
         assert_eq!(keys(context.scan("notes", &long, None, 10, false)?), [next.as_slice()]);
         assert_eq!(
             keys(context.scan("notes", b"", Some(&long), 10, false)?),
@@ -184,7 +184,7 @@ fn a_key_that_no_row_can_have_never_reaches_the_store() {
 #[test]
 fn all_effects_of_one_command_are_bounded() {
     let mut run = installed();
-    // Sixteen times a megabyte, keys and all.
+    // Sixteen writes of 1 MiB each, including the keys.
     const KEY: usize = 8;
     const DOCUMENT: usize = DOCUMENT_BYTES_MAX - KEY;
     const TIMES: u64 = (EFFECTS_BYTES_MAX / (KEY + DOCUMENT)) as u64;
@@ -242,7 +242,7 @@ fn a_scan_is_bounded_in_bytes_in_whatever_shape_they_are_given() {
     let (pairs, more) = run.scan(None, 100, true);
     assert_eq!((pairs.len(), more), (8, true));
 
-    // Small in the shape they lie in, large in the one they are given in; and the other way round.
+    // First rows that are small when stored and large when converted, then the reverse.
     let mut run = installed();
     run.lay(100, 1);
     run.switched(2, 2, &[1]);
@@ -343,7 +343,7 @@ fn the_nodes_of_a_cluster_and_what_they_tell_are_bounded() {
         code_of(run.control(Body::RegisterNode(tell(0, ADDRESS_BYTES_MAX + 1)))),
         "node_invalid"
     );
-    // The founder is one of them.
+    // The founder counts towards the limit.
     for nth in 1..NODES_MAX {
         assert_eq!(
             code_of(run.control(Body::RegisterNode(tell(nth, ADDRESS_BYTES_MAX)))),

@@ -1,4 +1,4 @@
-//! Who votes: planned, switched once the leader says so, and done with the Raft group's own entry.
+//! Tests of membership changes, which are planned, switched by the leader, and completed by Raft's configuration entry.
 
 use super::*;
 
@@ -57,7 +57,7 @@ fn a_member_takes_the_place_of_another_whose_id_is_never_used_again() {
     );
     let change = run.plan_members([1, 2, 4]).expect("planned again");
     run.step(change, Step::Switch);
-    // Both majorities count for a while.
+    // Joint consensus: both configurations apply temporarily.
     run.voters([1, 2, 3, 4], []);
     assert_eq!(
         run.step(change, Step::Abort),
@@ -152,7 +152,7 @@ fn a_voter_that_is_demoted_stays_and_a_learner_that_is_dropped_goes() {
         "it is not to be given its vote again"
     );
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&*catalog));
-    // One that the group has never heard of goes as well.
+    // A registered node that never joined the Raft group can also be dropped.
     run.joins(15, "e");
     let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[], &[5], Way::Joint)) else {
         panic!("it is a plan");

@@ -1,4 +1,4 @@
-//! Rows that come from another cluster.
+//! Tests of importing rows from another cluster.
 
 use super::*;
 use crate::limits::MIGRATION_ADDRESSES_MAX;
@@ -34,7 +34,8 @@ impl Run {
         }
     }
 
-    /// Brings rows behind a cursor; each is a key and a document, or gone. `reached`: all of them have come.
+    /// Imports a batch of rows after the cursor `after`. Each row is a key and a document, or `None` for a deletion.
+    /// `reached` is set when the copy has caught up with the source.
     fn take(
         &mut self,
         change: ChangeId,
@@ -85,7 +86,7 @@ fn rows_come_once_whoever_brings_them() {
     let change = run.migrating(plan(1, false));
     let rows = [("a", Some("there")), ("b", Some("same")), ("c", Some("new"))];
     assert_eq!(run.take(change, ("", "r1"), &rows, None), "");
-    // An earlier leader brings the same again, and some that come later.
+    // A former leader repeats a batch, and sends another one out of order.
     assert_eq!(run.take(change, ("", "r1"), &rows, None), "no_filling");
     assert_eq!(run.take(change, ("r2", "r3"), &rows, None), "no_filling");
     assert_eq!(run.take(change, ("r1", "c1"), &[("c", None), ("x", None)], Some(9)), "");

@@ -1,4 +1,4 @@
-//! Rows that move from the tables of one version to those of the next, and back.
+//! Tests of moving rows to the next version's tables, and back.
 
 mod expiry;
 mod partial;
@@ -8,7 +8,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::json;
 
-/// What the queries make of rows that move: notes `{"owner":…,"color":…}` are split into notes and `colors`, or get other keys.
+/// Implements the move queries. They split notes `{"owner":…,"color":…}` into `notes` and `colors`, or change their
+/// keys.
 pub(super) fn asked(query: &str, payload: &[u8]) -> CallOutcome {
     let field = |pointer: &str| {
         let value = json::find(payload, pointer).map_or(&b"null"[..], json::value);
@@ -162,7 +163,7 @@ impl Run {
         self.documents_in(self.machine.catalog().applications["notes"].tables[name])
     }
 
-    /// All tables with rows, but the host's own.
+    /// Returns every table that has rows, except system tables.
     fn tables_with_rows(&self) -> BTreeSet<TableId> {
         let tables = self.rows.rows.keys().map(|(table, _)| *table);
         tables.filter(|table| *table > NODE_TABLE).collect()
@@ -214,7 +215,7 @@ fn a_table_is_split_while_it_is_written_and_becomes_one_again_with_all_that_was_
             ("d", r#"{"color":"pink"}"#)
         ])
     );
-    // The new version knows only of one half, or of the other, or writes both.
+    // The new version writes to either table, or to both.
     run.notes.act = Some(|context| {
         context.put("notes", b"a", br#"{"owner":"Eve"}"#)?;
         context.put("colors", b"c", br#"{"color":"black"}"#)?;
@@ -237,7 +238,7 @@ fn a_table_is_split_while_it_is_written_and_becomes_one_again_with_all_that_was_
     assert_eq!(run.tables_with_rows().len(), 1);
     assert_eq!(run.machine.digest().rows, run.summed());
 
-    // Then again, for good.
+    // Repeat the upgrade, and finalize it.
     let Body::PlanGuarded(mut planned) = plan_of(&["notes", "colors"], split(), false) else {
         panic!("no plan");
     };
@@ -255,7 +256,7 @@ fn a_table_is_split_while_it_is_written_and_becomes_one_again_with_all_that_was_
     assert_eq!(run.table("colors").len(), 3);
     let catalog = run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
-    // A later version is asked for no shape that only the table of before had.
+    // A later version need not convert shapes that only the original table had.
     assert!(matches!(run.plan(4, 1, &[]), Decision::Planned(_)));
 }
 
@@ -397,7 +398,7 @@ fn moves_that_would_lose_or_mix_up_rows_are_refused() {
         }
         other => panic!("{other:?}"),
     }
-    // What moved with an earlier version moves no more.
+    // A move that an earlier version has already performed is not repeated.
     let mut earlier = whole("older", "notes");
     earlier.since = Version(1);
     let change = run.plan_moves(&["notes"], vec![earlier], false);
@@ -449,7 +450,7 @@ fn rows_move_into_another_shape_and_back() {
         run.notes.act = Some(|context| context.put("pages", b"b", br#"{"holder":"Eve"}"#));
         assert_eq!(run.outcome("put", ""), "applied ");
         if !fields.is_empty() {
-            // It would be gone after the revert.
+            // The field `more` would be lost on revert.
             run.notes.act = Some(|context| context.put("pages", b"b", br#"{"holder":"Eve","more":1}"#));
             assert_eq!(run.outcome("put", ""), "failed migration_failed");
         }
@@ -505,7 +506,7 @@ fn rows_move_to_no_name_that_has_others_and_from_no_version_that_is_removed() {
     run.ready(1, change);
     run.ready(2, change);
     assert_eq!(run.step(change, Step::Switch), "done");
-    // Version 1 has left rows under that name.
+    // The rows of version 1 are still retained under that name.
     let refused = why(run.control(renamed("pages", "notes", 6)));
     assert!(
         refused.starts_with("rows_unmoved") && refused.contains("--table notes"),
@@ -583,7 +584,8 @@ fn deed() -> impl Strategy<Value = Deed> {
 }
 
 proptest! {
-    /// Rows get other keys, and some want the same one: each is counted, and in the end each place has one of those that want it.
+    /// When rows are rekeyed and some collide, every collision is counted, and each target key ends up with one of its
+    /// candidates.
     #[test]
     fn rows_that_want_one_place_are_counted_whatever_is_written_when(
         first in proptest::collection::vec(deed(), 0..12),

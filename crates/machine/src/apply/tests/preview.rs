@@ -1,4 +1,4 @@
-//! What a plan would come to is what it comes to.
+//! Tests that a preview predicts the result of its plan.
 
 use super::*;
 use crate::change::{Preview, Verdict, preview};
@@ -15,7 +15,7 @@ fn ahead(run: &Run, plan: &PlanApplication, safeguards: Safeguards) -> Preview {
     preview(run.machine.catalog(), plan, &safeguards)
 }
 
-/// The checks that did not come out well, by name.
+/// Returns the name and verdict of every check that was not met.
 fn remarks(preview: &Preview) -> Vec<(&'static str, Verdict)> {
     let unmet = preview.checks.iter().filter(|check| check.verdict != Verdict::Met);
     unmet.map(|check| (check.name, check.verdict)).collect()

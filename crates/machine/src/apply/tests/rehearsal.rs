@@ -1,20 +1,20 @@
-//! The version that is to come, tried on commands before it takes over.
+//! Tests of rehearsing a new version on live commands before its switch.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// Tries as a node would, and notes what it was given.
+/// A rehearser that runs trials as a node would, and records the results.
 #[derive(Default)]
 struct Understudy {
     notes: Notes,
     converter: Notes,
     opened: Vec<(ChangeId, Index, BTreeSet<NodeId>)>,
     seen: Vec<String>,
-    /// Why documents could not be read again after the way back.
+    /// Failures to read a document again after converting it back.
     unreadable: Vec<Failure>,
     failed: Vec<String>,
-    /// Of the last command, under the active and the new version.
+    /// The timers and expiry times that the last command set, under the active and the new version.
     schedules: (Schedule, Schedule),
 }
 
@@ -35,7 +35,7 @@ impl Rehearser for Understudy {
 
     fn tried(&mut self, trial: Trial<'_>) {
         if let Outcome::Failed(failure) = &trial.new.outcome {
-            // Nodes of the first release compare the words.
+            // Nodes of the first release compare the failure messages.
             assert_eq!(matches!(failure, Failure::Told { .. }), !trial.wordless, "{failure:?}");
         }
         let show = |end: &End| {
@@ -69,7 +69,7 @@ impl Rehearser for Understudy {
     fn end_entry(&mut self) {}
 }
 
-/// A run with somebody who rehearses.
+/// A test cluster with a rehearser.
 struct Theatre {
     run: Run,
     understudy: Understudy,
@@ -86,7 +86,7 @@ fn plan() -> RehearsalPlan {
 }
 
 impl Theatre {
-    /// Version 1 is in force, and version 2 with another shape is to be rehearsed.
+    /// Creates a cluster in which version 1 is active, and version 2, which has another shape, is ready for rehearsal.
     fn set() -> (Theatre, ChangeId) {
         let mut run = Run::new();
         run.switched(1, 1, &[]);
@@ -200,13 +200,13 @@ fn a_command_is_tried_from_the_same_state_and_nothing_of_it_is_kept() {
     assert_eq!(stage.understudy.opened, [(change, window, [NodeId(2)].into())]);
     assert_eq!(stage.run.machine.digest().rows, before.rows);
     stage.command("put", "a two");
-    // The new version reads shape 2, and what it wrote is shown in shape 1.
+    // The new version reads shape 2. Its writes are reported in shape 1.
     let seen = "applied one rows notes/a=two events two | applied 2/one rows notes/a=two events two | 0 lossy";
     assert_eq!(stage.understudy.seen, [seen]);
     assert_eq!(stage.run.stored("a"), "two in shape 1");
     assert_eq!(stage.run.rows.events.len(), 2);
 
-    // The same log without anybody who rehearses comes to the same.
+    // A node that does not rehearse reaches the same state from the same log.
     let mut plain = Run::new();
     plain.switched(1, 1, &[]);
     let change = planned(&mut plain, plan());
@@ -241,12 +241,12 @@ fn what_only_the_new_version_does_badly_is_seen_and_hurts_nobody() {
         stage.understudy.seen,
         [
             "applied  rows notes/a=boom events boom | failed application_trapped rows  events  | 0 lossy",
-            // It could not go the way back, and so must not be written.
+            // The write fails because it cannot be converted back.
             "applied boom rows notes/a=bad events bad | failed migration_failed rows  events  | 0 lossy",
             "applied bad rows notes/a=more events more | refused rows  events  | 0 lossy",
         ]
     );
-    // What fails through no fault of the version's is not its difference.
+    // A failure of the node does not count as a difference of the version.
     stage.understudy.notes.act = Some(|_| Err(StateError::Failed("the disk is gone".into()).into()));
     assert_eq!(
         stage.command("put", "a last"),
@@ -377,7 +377,7 @@ fn a_change_switches_once_its_rehearsal_has_seen_enough() {
         "{}",
         stage.waits_for(change)
     );
-    // Said again, it counts once.
+    // A repeated report counts only once.
     assert_eq!(stage.say(change, first, 2, found(2, 0, 9)), "done");
     assert_eq!(stage.rehearsal(change).found.commands, 2);
     stage.open(change, second).unwrap();
@@ -408,7 +408,7 @@ fn differences_wait_for_a_person_and_two_minds_for_another_version() {
     assert_eq!(stage.run.step(change, Step::Approve), "done");
     assert_eq!(stage.waits_for(change), "Some(Switch)");
 
-    // Two nodes say two things of the same commands.
+    // Two nodes report different results for the same commands.
     assert_eq!(stage.run.step(change, Step::Abort), "done");
     let change = planned(&mut stage.run, plan());
     stage.run.ready(1, change);
@@ -462,7 +462,7 @@ fn a_node_that_falls_silent_is_not_asked_again_as_long_as_there_are_others() {
     for _ in 0..3 {
         open = stage.open(change, open).unwrap();
     }
-    // Node 2 has said nothing of two windows that are closed.
+    // Node 2 has not reported on two closed windows.
     assert_eq!(next(&stage, 1), Some(vec![3]));
     for _ in 0..crate::limits::REHEARSAL_WINDOWS_MAX + 3 {
         open = stage.open(change, open).unwrap();
@@ -471,7 +471,7 @@ fn a_node_that_falls_silent_is_not_asked_again_as_long_as_there_are_others() {
         stage.rehearsal(change).windows.len(),
         crate::limits::REHEARSAL_WINDOWS_MAX
     );
-    // What was not said for long is not waited for, and whoever did not say it is asked again.
+    // Old unreported windows are dropped, and the unresponsive node becomes eligible again.
     stage.run.time += crate::limits::REHEARSAL_SILENCE_MS - 2;
     open = stage.open(change, open).unwrap();
     assert!(stage.rehearsal(change).windows.len() > 2);

@@ -1,4 +1,4 @@
-//! Applications that are removed, installed again, and purged.
+//! Tests of removing, reinstalling and purging applications.
 
 use super::*;
 
@@ -16,7 +16,7 @@ impl Run {
         }))
     }
 
-    /// Rows of the application's tables.
+    /// Returns the number of rows in application tables.
     fn rows_left(&self) -> usize {
         self.rows.rows.keys().filter(|(table, _)| *table >= TableId(16)).count()
     }
@@ -108,7 +108,7 @@ fn what_is_purged_goes_a_bounded_piece_at_a_time_and_leaves_the_digest_of_an_emp
     );
     assert_eq!((start, end.0), (end, crate::limits::PURGE_ROWS_MAX as u64 + 1));
     assert_eq!(code(run.purge()), "not_removed");
-    // Installed anew it begins with nothing, and its events go on where they ended.
+    // A reinstalled application starts without rows, and its streams continue at their previous end offsets.
     run.switched(1, 1, &[]);
     assert_eq!(run.outcome("put", "k0 v"), "applied ");
     assert_eq!(run.machine.streams()["notes.log"].0, end.0 + 1);

@@ -1,4 +1,4 @@
-//! Changes that go back by themselves.
+//! Tests of automatic reverts.
 
 use super::*;
 
@@ -51,7 +51,7 @@ impl Run {
         }))
     }
 
-    /// From version 1 with a row to version 2, which writes shape 2.
+    /// Installs version 1, writes a row, and switches to version 2, which writes shape 2.
     fn guarded(&mut self, safeguards: Safeguards) -> ChangeId {
         self.switched(1, 1, &[]);
         self.outcome("put", "a one");
@@ -102,7 +102,8 @@ fn the_old_version_answers_the_very_command_on_which_the_new_one_traps() {
     let mut run = Run::new();
     let change = run.guarded(ON_TRAP);
     let events = run.rows.events.len();
-    // `a` lies in shape 1 and `b` in shape 2 when the third command traps; the rest of the entry is the old version's.
+    // The third command traps. The old version runs it and the rest of the entry, reading the rows that the new version
+    // wrote.
     let replies = run.puts(&["a two", "b one", "b boom", "a three", "b four"]);
     assert_eq!(replies, ["2/one", "", "one", "two", "boom"]);
     assert_eq!(run.stored("a"), "three in shape 1");
@@ -164,7 +165,8 @@ fn rows_that_the_new_version_cannot_read_take_it_back_and_are_read_as_before() {
     assert_eq!(run.outcome("put", "b four"), "applied 2/two");
 }
 
-/// A version that knows the next one's shape already reads it by itself on the way back: so it is what a write is tried with.
+/// If the old version can convert the new shape, it does so itself after a revert. Writes must therefore be checked
+/// with its code.
 #[test]
 fn a_write_is_tried_with_the_code_that_reads_it_on_the_way_back() {
     let mut run = Run::new();
@@ -306,7 +308,7 @@ fn what_nobody_confirms_in_time_is_taken_back_before_the_next_entry() {
     run.time = switched + 98;
     assert_eq!(run.puts(&["a two"]), ["2/one"]);
     assert_eq!(run.machine.catalog().deadline(), Some(TimeMs(switched + 100)));
-    // The next entry's stamp is the deadline's.
+    // The next entry's timestamp equals the deadline.
     assert_eq!(run.puts(&["a three"]), ["two"]);
     let index = run.machine.applied();
     assert_eq!(run.reverted(change), Some(AutomaticRevert { index, place: 0 }));

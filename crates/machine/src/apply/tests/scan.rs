@@ -1,4 +1,4 @@
-//! Pages of rows.
+//! Tests of scan pagination.
 
 use super::*;
 
@@ -38,6 +38,7 @@ fn a_page_says_that_there_is_more_however_it_was_cut() {
     assert_eq!(fill(10, 10), [(10, false); 2]);
     assert_eq!(fill(crate::limits::SCAN_ROWS_MAX, 2), [(10_000, false); 2]);
     assert_eq!(fill(crate::limits::SCAN_ROWS_MAX + 1, 2), [(10_000, true); 2]);
-    // Cut by its bytes as they lie, and smaller than that once each is brought back to shape 1: then there may be more.
+    // The stored rows reach the byte limit, although they are smaller after conversion to shape 1. The page must still
+    // report more rows.
     assert_eq!(fill(5, crate::limits::DOCUMENT_BYTES_MAX), [(4, true); 2]);
 }

@@ -1,4 +1,4 @@
-//! How connections are secured, as it changes.
+//! Tests of changes to connection security.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Settings of the cluster as a whole.
+//! Tests of cluster-wide settings.
 
 use super::*;
 

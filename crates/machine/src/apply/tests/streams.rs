@@ -1,4 +1,4 @@
-//! Where consumers stand in a stream, and where a stream begins.
+//! Tests of consumer positions and stream trimming.
 
 use super::*;
 
@@ -105,7 +105,7 @@ fn a_stream_is_trimmed_within_its_extent_all_or_nothing_and_never_back() {
     assert_eq!(trim(&mut run, &[("notes.log", 1)]), "done", "it begins later already");
     assert_eq!(start(&run), Some(Offset(2)));
     assert_eq!(run.machine.streams()["notes.log"], Offset(3), "the end stays");
-    // A consumer can stand nowhere before.
+    // A consumer cannot commit an offset before the stream's start.
     assert_eq!(commit(&mut run, "notes.log", 1, None, false), "events_trimmed");
     assert_eq!(commit(&mut run, "notes.log", 2, None, false), "done");
     assert_eq!(trim(&mut run, &[("notes.log", 3)]), "done", "all of it");

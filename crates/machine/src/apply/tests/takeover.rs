@@ -1,4 +1,4 @@
-//! A cluster that takes over from another one, with its clients.
+//! Tests of takeovers, in which one cluster starts to serve another cluster's clients.
 
 use super::*;
 use crate::machine::{CATALOG_KEY, SYSTEM_TABLE};
@@ -7,7 +7,7 @@ const BLUE: ClusterId = ClusterId(7);
 const GREEN: ClusterId = ClusterId(9000);
 const STREAM: &str = "notes.log";
 
-/// Two clusters with the same application.
+/// Returns two clusters with the same application.
 fn both() -> (Run, Run) {
     let (mut blue, mut green) = (Run::with_notes(&[("a", "one")]), Run::of(GREEN, LEVEL_MAX));
     green.switched(1, 1, &[]);
@@ -60,7 +60,7 @@ impl Run {
         done(self.control(Body::StepTakeover(StepTakeover { change, step })))
     }
 
-    /// Takes all that clients have at another cluster, a page an entry.
+    /// Transfers all client state from another cluster, one page per entry.
     fn carry_from(&mut self, other: &Run, change: ChangeId) -> Result<Index, &'static str> {
         let mut after = Bytes::new();
         loop {
@@ -86,7 +86,7 @@ impl Run {
         }
     }
 
-    /// Takes what came, and opens.
+    /// Activates the transferred state, and starts serving.
     fn opens(&mut self, change: ChangeId, fence: Index) {
         let forced = false;
         while self.machine.catalog().takeover().is_some() {
@@ -95,7 +95,7 @@ impl Run {
     }
 }
 
-/// Has the events of a stream come from another cluster.
+/// Returns a plan that copies a stream's events from another cluster.
 fn events_of(cluster: ClusterId) -> PlanMigration {
     PlanMigration {
         application: "notes".into(),
@@ -373,7 +373,7 @@ fn events_keep_their_offsets_and_times() {
     assert_eq!(times, [(40, 5, 2), (41, 5, 2)]);
     assert_eq!(green.machine.stream_starts()[STREAM], Offset(40));
     assert_eq!(green.machine.catalog().changes[&change].stage, Stage::Ready);
-    // Events up to 50 were let go there before they came.
+    // The source trimmed the events before offset 50 before they were copied.
     let mut take = |from: u64, events: Vec<ArrivedEvent>| {
         done(green.control(Body::TakeEvents(TakeEvents {
             change,
@@ -412,11 +412,11 @@ fn what_comes_along_and_how_long_it_may_take_is_bounded() {
         let (to, change) = (ClusterId(to as u64 + 100_000), ChangeId(0));
         done(blue.control(Body::HandOver(HandOver { to, change, step })))
     };
-    // The one that has stopped it is among them.
+    // The cluster that requested the fence already counts as a successor.
     assert!((1..HEIRS_MAX).all(|to| announced(to).is_ok()));
     assert_eq!(announced(HEIRS_MAX), Err("handover_invalid"));
 
-    // Each reply is the document before.
+    // Each reply contains the previous document, so the sessions become large.
     let large = "x".repeat(CARRIED_BYTES / 2);
     let sessions: Vec<SessionId> = (0..3).map(|_| blue.session()).collect();
     for sequence in 1..=6 {
@@ -519,7 +519,7 @@ fn who_may_have_forgotten_that_it_handed_over_serves_once_that_is_known() {
         (blue, index)
     };
     let (mut blue, index) = lost();
-    // Only what was asked since counts.
+    // Only a response for the current recovery index counts.
     let fence = Some(Index(index.0 + 1));
     blue.hand_over(ChangeId(0), HandoverStep::Lift { fence }).unwrap();
     assert!(!blue.machine.catalog().serves());
@@ -594,7 +594,7 @@ fn a_cluster_that_has_taken_over_follows_the_old_one_no_more() {
     green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
     green.carry_from(&blue, change).unwrap();
     green.opens(change, fence);
-    // Older rows would come over those that clients write here.
+    // The predecessor's outdated rows would overwrite those that clients now write to this cluster.
     assert_eq!(
         done(green.control(Body::PlanMigration(events_of(BLUE)))),
         Err("migration_invalid")

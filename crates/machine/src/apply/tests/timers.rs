@@ -1,4 +1,4 @@
-//! Commands that an application has given itself for later.
+//! Tests of timers and row expiry.
 
 use super::*;
 use crate::limits;
@@ -13,7 +13,7 @@ impl Run {
         run
     }
 
-    /// Runs what is due at a time.
+    /// Runs the timers that are due at `time`, and returns their payloads.
     pub(super) fn run_timers(&mut self, time: u64) -> Vec<String> {
         self.time = time;
         let due = TimeMs(time);
@@ -87,7 +87,7 @@ fn rows_expire_unless_they_are_written_again() {
             context.put("notes", key, b"here")?;
             context.put("/until/notes", key, at.as_bytes())?;
         }
-        // Kept again: by a write, by word, and by a later time.
+        // Rewriting a row clears its expiry time, and so does deleting the time explicitly.
         context.put("notes", b"b", b"again")?;
         context.delete("/until/notes", b"d")?;
         assert_eq!(context.get("/until/notes", b"a")?.as_deref(), Some(&b"8000"[..]));

@@ -1,4 +1,4 @@
-//! What clients send, counted.
+//! Tests of command usage statistics.
 
 use super::*;
 

@@ -1,11 +1,11 @@
-//! Stored rows brought into a shape that is to come and back, before the switch.
+//! Tests of data verification, which converts stored rows to the new shape and back before the switch.
 
 use std::cell::Cell;
 
 use super::*;
 
 impl Run {
-    /// Version 2 with shape 2 is planned, and every voter can run it; two rows lie in shape 1.
+    /// Plans version 2 (shape 2) with data verification, in a cluster that stores two rows in shape 1.
     fn to_be_verified() -> (Run, ChangeId) {
         let mut run = Run::new();
         run.switched(1, 1, &[]);
@@ -106,7 +106,7 @@ fn rows_that_do_not_come_through_wait_for_a_person() {
         rows.samples[0].key == "c" && rows.samples[0].why.starts_with("notes: row"),
         "{rows:?}"
     );
-    // What comes back as another one is told with both ends.
+    // A row that differs after the round trip is reported with both values.
     let mut grown = Notes {
         grown_bytes: Some(5),
         ..Notes::default()

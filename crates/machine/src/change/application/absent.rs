@@ -1,5 +1,5 @@
-//! A change goes on without voters that are down, as long as those that are ready are a majority. Whoever comes back makes itself
-//! ready before it applies on, as every node does that meets a version which it has not prepared.
+//! Lets a change proceed without voters that are down, provided that the ready voters form a quorum. A returning voter
+//! prepares the version before it applies further entries, like any node that encounters an unprepared version.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::{
     Catalog, ChangeId, Code, Decision, Feature, GoOnWithout, Happened, Index, NodeId, Readiness, Stage, TimeMs,
 };
 
-/// What lets a change go on that waits for nothing but voters that are `down`.
+/// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.
 #[must_use]
 pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) -> Option<GoOnWithout> {
     let change = catalog
@@ -17,7 +17,7 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
         .get(&id)
         .filter(|change| change.stage == Stage::Preparing)?;
     let upgrade = change.upgrade()?;
-    // Nobody can tell whether the binary of a node that is down has a version that is linked in.
+    // There is no way to know whether an offline node's binary contains a native version.
     let version = catalog
         .applications
         .get(&upgrade.application)?
@@ -37,7 +37,7 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
     is_worth_it.then_some(GoOnWithout { change: id, nodes })
 }
 
-/// Lets a change go on without some voters, or says why not.
+/// Stops a change from waiting for the given voters, or rejects the request.
 pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, asked: GoOnWithout) -> Decision {
     let GoOnWithout { change: id, nodes } = asked;
     let Some(change) = catalog.changes.get(&id) else {
@@ -77,14 +77,14 @@ fn leaves_majority(catalog: &Catalog, id: ChangeId, nodes: &BTreeSet<NodeId>) ->
 }
 
 impl Catalog {
-    /// The voters that must be ready before a change may switch.
+    /// Returns the voters that must be ready before a change can switch.
     #[must_use]
     pub fn awaited(&self, id: ChangeId) -> BTreeSet<NodeId> {
         let Some(absent) = self.absent.get(&id) else {
             return self.voters.clone();
         };
         let awaited: BTreeSet<NodeId> = self.voters.difference(absent).copied().collect();
-        // The members may have changed since.
+        // The membership may have changed since the voters were excluded.
         match self.is_majority(awaited.len()) {
             true => awaited,
             false => self.voters.clone(),

@@ -1,4 +1,4 @@
-//! Changes that go back by themselves, as their plan asked for.
+//! Automatic reverts, triggered by the safeguards in a change's plan.
 
 use crate::apply::{Keep, Tables, takes};
 use crate::codec::Codec;
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Machine {
-    /// Takes back what nobody confirmed until now, before anything of the entry at `index` is applied.
+    /// Reverts every change whose confirmation deadline has passed. This runs before the entry at `index` is applied.
     pub(crate) fn take_back_overdue(&mut self, index: Index) {
         if self.deadline.is_none_or(|deadline| deadline > self.position.time) {
             return;
@@ -25,8 +25,8 @@ impl Machine {
         }
     }
 
-    /// What the version before the change in force makes of a command on which the version in force failed so, if the change
-    /// goes back in that case and that version does better; it is in force again then. Else none.
+    /// Runs a failed command again under the previous version, if the change has `revert_on_trap`. If that version does
+    /// not fail, reverts the change and returns that version's outcome. Otherwise, returns `None`.
     pub(crate) fn answer_as_before(
         &mut self,
         (index, place): (Index, usize),
@@ -43,7 +43,7 @@ impl Machine {
         }
         let outcome = match before.call(self, (index, place), request, world, Keep::Effects)? {
             Outcome::Failed(_) | Outcome::SessionExpired => return Ok(None),
-            // A payload that is none for the old version either says nothing against the new one's program.
+            // The old version also refuses the payload, so the failed upcast is no reason to revert.
             refused @ Outcome::Refused(_) if failure.code() == FailureCode::CastFailed => return Ok(Some(refused)),
             outcome @ (Outcome::Applied(_) | Outcome::Refused(_)) => outcome,
         };
@@ -61,8 +61,8 @@ impl Machine {
         Ok(Some(outcome))
     }
 
-    /// Counts a command that the version in force refused with `reply`, if the change in force is watched for that and the version
-    /// before would have applied it. With one more than may be, that version is in force again, and this is its answer.
+    /// Counts a refusal by the active version, if the change has a refusal limit and the previous version would have
+    /// applied the command. When the limit is exceeded, reverts the change and returns the previous version's outcome.
     pub(crate) fn count_refusal(
         &mut self,
         (index, place): (Index, usize),
@@ -88,7 +88,7 @@ impl Machine {
         if let Some(guarded) = self.catalog_mut().guarded.get_mut(&id) {
             guarded.refusals = refusals;
         }
-        // What nodes counted alike is part of what they compare.
+        // Include the count in the digest that the nodes compare.
         id.encode(&mut self.trail);
         refusals.encode(&mut self.trail);
         if !is_last {
@@ -111,28 +111,28 @@ impl Machine {
     fn take_back(&mut self, id: ChangeId, at: AutomaticRevert, trigger: Trigger, cause: RevertCause) {
         let time = self.position.time;
         let guarded = self.catalog.guarded.get(&id);
-        // Binaries that do not know the cause tell of other changes as they always have, and so does this one.
+        // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
         let cause = Some(cause).filter(|_| guarded.is_some_and(|guarded| guarded.safeguards.thorough));
         change::revert_by_itself(self.catalog_mut(), id, (at, time), trigger, cause);
         self.deadline = self.catalog.deadline();
-        // What nodes decided alike is part of what they compare.
+        // Include the revert in the digest that the nodes compare.
         id.encode(&mut self.trail);
         at.encode(&mut self.trail);
     }
 }
 
-/// The change in force, and the version before it.
+/// The revertible change of an application, and the version that a revert would restore.
 struct Before<'c> {
     change: ChangeId,
     guarded: &'c Guarded,
     tables: Tables<'c>,
-    /// What brings the command into a version that this one takes.
+    /// The upcasts that the command needs for this version.
     upcasts: Vec<&'c Upcast>,
 }
 
 impl<'c> Before<'c> {
-    /// None where the version before does not take the command: one that is the new version's own says nothing for the old
-    /// one.
+    /// Returns `None` if the previous version does not accept the command, because the two versions cannot be compared
+    /// then.
     fn of(catalog: &'c Catalog, request: &RequestView<'_>) -> Option<Before<'c>> {
         let (change, guarded) = catalog.guard_of(request.application)?;
         let tables = Tables::before(catalog, change)?;

@@ -1,41 +1,40 @@
-//! What a planned version breaks: commands that clients may send now, and events that somebody reads.
+//! Detects the breaking changes of a planned version: dropped commands, and events that existing consumers cannot read.
 
 use std::fmt;
 
 use super::preconditions::in_force;
 use crate::{Catalog, Contract, PlanApplication, Safeguards, TimeMs, moves, variants};
 
-/// Readers of events that would be broken and are told of by name.
+/// The maximum number of event incompatibilities that are reported.
 const TOLD_MAX: usize = 8;
 
-/// One thing that a version breaks.
+/// One breaking change of a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Break {
-    /// It does not take a command any more.
+    /// The version no longer accepts a command.
     Command {
         /// The command's name.
         name: String,
-        /// The version of its payload.
+        /// The payload version.
         version: u16,
     },
-    /// A consumer gets no events that it knows.
+    /// A pinned consumer could no longer be served.
     Consumer {
         /// The consumer's name.
         consumer: String,
-        /// Of which stream.
+        /// The stream that the consumer reads.
         stream: String,
-        /// The version that it is pinned to.
+        /// The event version that the consumer is pinned to.
         pin: u16,
-        /// The version in which the events would be.
+        /// The event version that would be emitted.
         version: u16,
     },
-    /// Events would be in an earlier version than now.
+    /// A stream's event version would decrease.
     Stream {
-        /// Of which stream.
         stream: String,
-        /// The version now.
+        /// The current event version.
         before: u16,
-        /// The version then.
+        /// The planned event version.
         after: u16,
     },
 }
@@ -67,7 +66,7 @@ impl fmt::Display for Break {
 }
 
 impl Break {
-    /// All of them, behind the plan that brings them.
+    /// Formats all breaking changes, for appending to the description of their plan.
     pub(in crate::change) fn all(breaks: &[Break]) -> String {
         let is_command = |one: &&Break| matches!(one, Break::Command { .. });
         let commands: Vec<&Break> = breaks.iter().filter(is_command).collect();
@@ -76,7 +75,7 @@ impl Break {
         commands.into_iter().chain(events).collect::<Vec<_>>().join("; ")
     }
 
-    /// Commands alone.
+    /// Formats a list of dropped commands.
     pub(super) fn commands(dropped: &[Break]) -> String {
         listed(dropped, ", ")
     }
@@ -87,7 +86,7 @@ fn listed<'b>(breaks: impl IntoIterator<Item = &'b Break>, between: &str) -> Str
     breaks.join(between)
 }
 
-/// How the planned version breaks those who read events.
+/// Returns the ways in which the planned version breaks event consumers.
 pub(super) fn broken_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<Break> {
     let manifest = &plan.manifest;
     let nothing = Contract::default();
@@ -110,7 +109,7 @@ pub(super) fn broken_events(catalog: &Catalog, plan: &PlanApplication, safeguard
     unserved.chain(backwards).take(TOLD_MAX).collect()
 }
 
-/// Commands, each with a version of its payload, that the version in force takes and the planned one does not.
+/// Returns the commands and payload versions that the active version accepts and the planned version does not.
 pub(super) fn dropped_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<Break> {
     let dropped = dropped(catalog, plan, safeguards).into_iter();
     let dropped = dropped.map(|(name, version)| Break::Command {
@@ -120,7 +119,7 @@ pub(super) fn dropped_commands(catalog: &Catalog, plan: &PlanApplication, safegu
     dropped.collect()
 }
 
-/// Tables that a plan leaves out, whose rows do not move either, and in which hour each was written last, if it was.
+/// Returns the tables that a plan drops without moving their rows, each with the hour of its last write, if any.
 #[must_use]
 pub fn tables_dropped<'c>(
     catalog: &'c Catalog,
@@ -140,7 +139,7 @@ pub fn tables_dropped<'c>(
         .collect()
 }
 
-/// The same, by name and version.
+/// Returns the name and payload version of every command that clients can send now, but not after the planned upgrade.
 #[must_use]
 pub fn dropped<'c>(catalog: &'c Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<(&'c str, u16)> {
     let Some(in_force) = in_force(catalog, plan) else {

@@ -1,10 +1,12 @@
-//! What is let go of: code that nobody can call any more, and modules that nothing needs.
+//! Garbage collection of versions that can no longer be called, and of unused modules.
 //!
-//! A version is called because it answers, because a change brings it or may go back to it, or because it is the only one that
-//! reads a shape in which rows still lie. Any other that has answered before is let go by an entry: from there on no node needs
-//! its code, and no row is read by it, until it answers again. Its manifest stays, in the catalog or in the archive. Replay crosses such
-//! changes all the same: it begins at a snapshot, which holds the modules of its time, and later ones came through the log
-//! behind it.
+//! A version is callable if it is active, if a running change may switch or revert to it, or if it is needed to convert
+//! a shape in which rows are still stored. Any other formerly active version is retired by a log entry. From then on,
+//! no node needs its code or uses it to read rows, unless it becomes active again. Its manifest remains in the catalog
+//! or the archive.
+//!
+//! Replay still works across retirements. It starts from a snapshot, which contains the modules that existed at its
+//! index, and later modules are in the log after it.
 
 use std::collections::BTreeSet;
 
@@ -14,26 +16,24 @@ use crate::{
     TimeMs, Version, limits, record,
 };
 
-/// The leader asks to let a version go that nobody can call.
+/// The leader's request to retire a version that can no longer be called.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LetGo {
-    /// The application.
     pub application: String,
-    /// The version.
     pub version: Version,
 }
 record!(LetGo { application, version });
 
-/// The leader asks to delete a module that nothing needs.
+/// The leader's request to delete an unused module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropModule {
-    /// Which.
+    /// The module's digest.
     pub module: Digest,
 }
 record!(DropModule { module });
 
 impl Catalog {
-    /// Whether a version was let go.
+    /// Returns whether a version is retired.
     #[must_use]
     pub fn is_let_go(&self, name: &str, version: Version) -> bool {
         self.let_go
@@ -41,7 +41,8 @@ impl Catalog {
             .is_some_and(|versions| versions.contains(&version))
     }
 
-    /// The versions of an application that have answered and were not let go, by number: these may be called.
+    /// Returns the application's versions that have been active and are not retired, in ascending order. Apply may call
+    /// any of them.
     pub(crate) fn kept(&self, name: &str) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
         let gone = self.let_go.get(name);
         let is_gone = move |number: Version| gone.is_some_and(|versions| versions.contains(&number));
@@ -55,9 +56,11 @@ impl Catalog {
             .map(|(_, version)| version)
     }
 
-    /// The version whose `migrate` knows both shapes, for a version that reads. That version itself, if it does: what one
-    /// that was taken back made of older rows may be why it was. Else the one to come, else the newest that is kept, since
-    /// only such a one has been found ready everywhere, and only the newer of two can know the older one's shape.
+    /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
+    ///
+    /// `reader` itself is preferred, because another version may have been reverted for converting rows incorrectly.
+    /// Next comes `candidate`, and then the newest retained version. Only retained versions are known to be prepared on
+    /// every node, and only the newer of two versions can know the older one's shape.
     pub(crate) fn converter<'a>(
         &'a self,
         reader: &'a ApplicationVersion,
@@ -74,8 +77,8 @@ impl Catalog {
         })
     }
 
-    /// The versions of an application that something may call: those that answer, that a change brings or may go back to, and
-    /// that read rows for these.
+    /// Returns the application's callable versions: the active one, both ends of a running change, and the versions
+    /// that convert rows for these.
     pub(super) fn callable(&self, name: &str) -> BTreeSet<Version> {
         let Some(application) = self.applications.get(name) else {
             return BTreeSet::new();
@@ -92,7 +95,7 @@ impl Catalog {
             for table in &reader.manifest.tables {
                 let shapes = self.shapes_stored(name, &table.name, candidate);
                 for shape in shapes.into_iter().filter(|shape| *shape != table.shape) {
-                    // Rows are read both by what answers and by what is tried before it does.
+                    // Rows are read both by the active version and by a candidate that is tested before its switch.
                     let converters = [None, candidate]
                         .map(|candidate| self.converter(reader, candidate, &table.name, (shape, table.shape)));
                     let found = converters.into_iter().flatten();
@@ -103,7 +106,7 @@ impl Catalog {
         callable
     }
 
-    /// A version that is to be let go next.
+    /// Returns the next version to retire, if any.
     #[must_use]
     pub fn to_let_go(&self) -> Option<LetGo> {
         self.applications.keys().find_map(|name| {
@@ -117,19 +120,21 @@ impl Catalog {
         })
     }
 
-    /// Whether a version that is kept may be let go, where these of its application may be called.
+    /// Returns whether a retained version can be retired, given its application's callable versions.
     pub(super) fn may_go(&self, version: &ApplicationVersion, callable: &BTreeSet<Version>) -> bool {
         !callable.contains(&version.manifest.version) && !self.runs_programs(version)
     }
 
-    /// Whether programs of some contract are run by that version: those of events for as long as the events may be read.
+    /// Returns whether `version` is a version of the transform application that some contract uses. Downcasts need it
+    /// for as long as their events can be read.
     fn runs_programs(&self, version: &ApplicationVersion) -> bool {
         let mut contracts = self.contracts.values().flat_map(|versions| versions.values());
         version.manifest.application == TRANSFORM
             && contracts.any(|contract| contract.transform == Some(version.manifest.version))
     }
 
-    /// All versions whose code a node makes ready: those that may be called, and those to come; what runs the programs of others first.
+    /// Returns every version whose code a node must prepare, which includes planned versions. The transform application
+    /// comes first, because it runs the programs of others.
     pub fn needed(&self) -> impl Iterator<Item = &ApplicationVersion> {
         let is_transform = |name: &str| name == TRANSFORM;
         let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
@@ -142,7 +147,7 @@ impl Catalog {
         })
     }
 
-    /// A module that nothing needs, and that nobody is about to plan with: the one to be deleted next.
+    /// Returns the next module to delete: one that no version needs, and that was not uploaded recently.
     #[must_use]
     pub fn module_to_drop(&self, time: TimeMs) -> Option<Digest> {
         let mut idle = self
@@ -163,7 +168,7 @@ impl Catalog {
         modules.collect()
     }
 
-    /// The shapes in which rows of a table may lie, or may once the change that is under way has come.
+    /// Returns the shapes in which a table's rows may be stored, now or after the switch to `candidate`.
     pub(crate) fn shapes_stored(
         &self,
         name: &str,
@@ -173,7 +178,7 @@ impl Catalog {
         let shape_of = |manifest: &Manifest| self.spec_in(manifest, table).map(|spec| spec.shape);
         let to_come = candidate.and_then(|version| shape_of(&version.manifest));
         let conversion = self.conversions.get(name).and_then(|tables| tables.get(table));
-        // One that ended found all rows in its shape, and only the version that answers has written since.
+        // A finished conversion left every row in its target shape, and only the active version has written since.
         let whole = conversion.filter(|conversion| conversion.done.is_some() && conversion.failed == 0);
         let mut shapes: BTreeSet<Shape> = to_come.into_iter().collect();
         match whole {
@@ -194,13 +199,13 @@ impl Catalog {
 }
 
 impl Module {
-    /// Whether it came so long ago that nobody who sent it is about to plan with it.
+    /// Returns whether the last upload is so old that no plan is expected to follow.
     fn is_idle(&self, time: TimeMs) -> bool {
         time.0.saturating_sub(self.since.0) >= limits::MODULE_IDLE_MS
     }
 }
 
-/// Lets a version go, or says why not.
+/// Retires a version, or rejects the request.
 pub(crate) fn let_go(catalog: &mut Catalog, index: Index, asked: LetGo) -> Decision {
     let LetGo { application, version } = asked;
     let kept = catalog.kept(&application).find(|kept| kept.manifest.version == version);
@@ -216,7 +221,7 @@ pub(crate) fn let_go(catalog: &mut Catalog, index: Index, asked: LetGo) -> Decis
     Decision::Done { index }
 }
 
-/// A version answers: whatever was said of it before, it may be called.
+/// Clears a version's retired mark, for example because it has become active again.
 pub(crate) fn take_up(catalog: &mut Catalog, application: &str, version: Version) {
     if let Some(versions) = catalog.let_go.get_mut(application) {
         versions.remove(&version);
@@ -226,7 +231,7 @@ pub(crate) fn take_up(catalog: &mut Catalog, application: &str, version: Version
     }
 }
 
-/// Whether that module may go, as each node sees it at this entry; else why not.
+/// Checks that a module can be deleted at log time `time`, and returns the rejection otherwise.
 pub(crate) fn may_drop(catalog: &Catalog, time: TimeMs, asked: &DropModule) -> Result<(), Decision> {
     let Some(module) = catalog.modules.get(&asked.module) else {
         return Err(refused(

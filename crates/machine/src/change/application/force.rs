@@ -1,4 +1,4 @@
-//! A version that is tried in the place of the one in force, as replay does.
+//! Replaces the active version without a change, for replay.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use crate::{
     Safeguards, Shape, Stage, TimeMs, indexes,
 };
 
-/// A version takes over without a change: for a machine that asks what would have been. What runs of the application's
-/// changes ends. Gives what an upgrade to it would have been refused for, though it can be tried.
+/// Activates a version without a change, to simulate what would have happened. Ends any running change of the
+/// application. Returns the rejections that a normal upgrade would have received, but that do not prevent a simulation.
 pub(crate) fn force(
     catalog: &mut Catalog,
     index: Index,
@@ -26,7 +26,7 @@ pub(crate) fn force(
         Some((_, Stage::Finalized | Stage::Aborted | Stage::Reverted)) | None => {}
     }
     if let Code::Wasm { module, .. } = &code {
-        // Its bytes never came through this log: whoever forces it has them.
+        // The module was never uploaded through this log. The caller supplies its bytes.
         let here = Module {
             bytes_total: 0,
             bytes_here: 0,
@@ -45,14 +45,14 @@ pub(crate) fn force(
     };
     let refusals = preconditions::check_trial(catalog, &plan, &safeguards)?;
     let PlanApplication { manifest, code, .. } = plan;
-    // Before the version is put in the place of one with its number.
+    // Collect the stored shapes first, because the forced version may replace one with the same number.
     let tables = manifest.tables.iter().map(|table| table.name.clone());
     let stored: Vec<(String, BTreeSet<Shape>)> = tables
         .map(|table| (table.clone(), catalog.shapes_stored(&name, &table, None)))
         .collect();
     match safeguards.contract {
         Some(contract) => keep_contract(catalog, &name, to, *contract),
-        // Another version may have had its number.
+        // A different version may have used the same number.
         None => forget_contract(catalog, &name, to),
     }
     collection::take_up(catalog, &name, to);
@@ -67,7 +67,7 @@ pub(crate) fn force(
     Ok(refusals)
 }
 
-/// Rows of every shape that is stored must come into the one that the version in force reads, whichever version does it.
+/// Checks that some version can convert every stored shape to the shape that the active version reads.
 fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Shape>)]) -> Result<(), Decision> {
     let Some(version) = catalog.in_force(name) else {
         return Ok(());

@@ -1,7 +1,9 @@
-//! Tables that the version in force does not name: their rows stay under the tables' names, until somebody purges them.
+//! Retained tables, which the active version does not declare. Their rows remain under the table's name until an
+//! operator purges them.
 //!
-//! From level 2 on a name of an application stands for one table for good, whichever versions name it in between. At level 1 the
-//! rows of a dropped table were out of reach once the change was finalized, and a later table of its name began empty.
+//! From level 2, a name always identifies the same table of an application, even if some versions do not declare it. At
+//! level 1, a dropped table's rows became unreachable when the change was finalized, and a later table with the same
+//! name started empty.
 
 use std::collections::BTreeMap;
 
@@ -12,33 +14,32 @@ use crate::{
     Catalog, Change, Decision, Feature, Index, Manifest, Read, TableId, Upgrade, Version, change, limits, record,
 };
 
-/// Tables by name.
+/// Table ids by name.
 pub(crate) type TableIds = BTreeMap<String, TableId>;
 
-/// Deletes some rows of a table that the version in force does not name.
+/// An entry that deletes a batch of rows from a retained table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PurgeTable {
-    /// The application.
     pub application: String,
-    /// The table.
     pub table: String,
 }
 record!(PurgeTable { application, table });
 
 impl Catalog {
-    /// Tables of an application that hold rows of earlier versions and that the version in force does not name.
+    /// Returns the application's retained tables, which hold rows of earlier versions and are not declared by the
+    /// active one.
     pub fn kept_tables(&self, application: &str) -> impl Iterator<Item = (&str, TableId)> {
         let kept = self.kept_tables.get(application).into_iter().flatten();
         kept.map(|(name, id)| (name.as_str(), *id))
     }
 
-    /// One of them.
+    /// Returns the id of a retained table.
     #[must_use]
     pub fn kept_table(&self, application: &str, table: &str) -> Option<TableId> {
         self.kept_tables.get(application)?.get(table).copied()
     }
 
-    /// Returns a copy of the catalog in which the active version has the kept table that `read` needs, if it needs one.
+    /// If `read` needs a retained table, returns a copy of the catalog in which the active version declares that table.
     pub(crate) fn with_kept_table(&self, read: &Read) -> Option<Catalog> {
         let Read::QueryWithKeptTable {
             application,
@@ -62,7 +63,7 @@ impl Catalog {
         Some(catalog)
     }
 
-    /// The last version that has answered and names a table.
+    /// Returns the most recently active version that declares a table.
     pub(crate) fn last_with_table(&self, application: &str, table: &str) -> Option<Version> {
         let archived = self.archived_shapes(application, table).map(|(_, version)| version);
         let application = self.applications.get(application)?;
@@ -74,7 +75,8 @@ impl Catalog {
         last.or_else(|| archived.max())
     }
 
-    /// After an application's tables have changed: what it names now is in service, and what it named before is kept.
+    /// Updates the retained tables after a switch or revert. Tables in `before` are retained unless the active version
+    /// declares them.
     pub(crate) fn keep_tables(&mut self, application: &str, before: &TableIds) {
         if !self.has(Feature::KeptTables) {
             return;
@@ -92,10 +94,10 @@ impl Catalog {
         }
     }
 
-    /// The level was raised: tables that changes of before have left behind are found by their names again.
+    /// Recovers the tables that level 1 changes dropped, after the level is raised.
     ///
-    /// At level 1 a name could stand for one table after the other. The latest keeps it; each earlier one is found under the name
-    /// with its id behind, and a version that names it so has its rows.
+    /// At level 1, several tables could use the same name in succession. The latest table gets the name. Each earlier
+    /// one is retained as `NAME-ID`, and a version that declares that name gets its rows.
     pub(crate) fn find_kept_tables(&mut self) {
         let names: Vec<String> = self.applications.keys().cloned().collect();
         for name in names {
@@ -115,12 +117,13 @@ impl Catalog {
         }
     }
 
-    /// Tables of an application that the version in force does not use, each with its name, as far as changes tell.
+    /// Returns the ids and names of the application's former tables that the active version does not use, as far as the
+    /// retained changes record them.
     fn tables_left(&self, name: &str) -> BTreeMap<TableId, String> {
         let Some(application) = self.applications.get(name) else {
             return BTreeMap::new();
         };
-        // What was before the first version belonged to another application of that name, which was purged.
+        // Changes before the first version belong to a purged application with the same name.
         let first = application.history.first().map_or(Index(u64::MAX), |(index, _)| *index);
         let is_ours = |(_, change, upgrade): &(_, &Change, &Upgrade)| {
             upgrade.application == name && change.switch_index >= Some(first)
@@ -132,7 +135,8 @@ impl Catalog {
         left.map(|(table, id)| (*id, table.clone())).collect()
     }
 
-    /// What a version says of a table. Versions of level 1 know one that is found under another name since by its old one.
+    /// Returns a version's declaration of a table. A table that was recovered as `NAME-ID` is declared as `NAME` by
+    /// level 1 versions.
     pub(crate) fn spec_in<'m>(&self, manifest: &'m Manifest, table: &str) -> Option<&'m TableSpec> {
         if self.had_other(&manifest.application, manifest.version, table) {
             return None;
@@ -151,13 +155,13 @@ impl Catalog {
     }
 }
 
-/// What stands behind the name of a table that a later one has taken the name of.
+/// Returns the suffix for a table whose name was taken by a later table.
 fn earlier(id: TableId) -> String {
     format!("-{id}")
 }
 
 impl Machine {
-    /// Deletes some rows of a kept table; with the last of them the name is free.
+    /// Deletes a batch of a retained table's rows. The last batch also releases the table's name.
     pub(crate) fn purge_table(
         &mut self,
         index: Index,
@@ -177,14 +181,14 @@ impl Machine {
                 kept.remove(table);
             }
             catalog.kept_tables.retain(|_, kept| !kept.is_empty());
-            // A later table of that name is another one.
+            // A later table with the same name is a different table, so the feed must not continue.
             self.close_feed(application, table);
         }
         Ok(Decision::Done { index })
     }
 }
 
-/// Why a table cannot be purged.
+/// Returns the message that explains why a table cannot be purged.
 fn not_kept(catalog: &Catalog, purge: &PurgeTable) -> String {
     let PurgeTable { application, table } = purge;
     let in_force = catalog.in_force(application).map(|version| &version.manifest);

@@ -1,4 +1,4 @@
-//! The change of one application from one version to another: planned, prepared, switched, finalized or taken back.
+//! Application upgrades. An upgrade is planned, prepared and switched, and then finalized or reverted.
 
 mod absent;
 pub(crate) mod archive;

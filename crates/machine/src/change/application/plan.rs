@@ -1,4 +1,4 @@
-//! The plan of an upgrade, with what its version promises.
+//! Planning of application upgrades, including the storage of their contracts.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::{
     PlanGuarded, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
 };
 
-/// Plans a change, or says why not.
+/// Plans an upgrade without safeguards, or rejects it.
 pub(crate) fn plan_application(catalog: &mut Catalog, index: Index, time: TimeMs, plan: PlanApplication) -> Decision {
     plan_with(catalog, index, time, plan, &Safeguards::default())
 }
@@ -63,7 +63,7 @@ fn plan_with(
     ))
 }
 
-/// Plans a change that looks after itself, or says why not.
+/// Plans an upgrade with safeguards, or rejects it.
 pub(crate) fn plan_guarded(catalog: &mut Catalog, index: Index, time: TimeMs, planned: PlanGuarded) -> Decision {
     let PlanGuarded { plan, mut safeguards } = planned;
     if let Err(refusal) = preconditions::check_safeguards(catalog, &plan, &safeguards) {
@@ -84,7 +84,7 @@ pub(crate) fn plan_guarded(catalog: &mut Catalog, index: Index, time: TimeMs, pl
     decision
 }
 
-/// Keeps what a version promises, with the version of what runs its programs.
+/// Stores a version's contract, and records which version of the transform application runs its programs.
 pub(super) fn keep_contract(catalog: &mut Catalog, name: &str, version: Version, mut contract: Contract) {
     let transform = catalog.in_force(TRANSFORM).map(|version| version.manifest.version);
     contract.transform = transform.filter(|_| contract.programs().next().is_some());

@@ -1,4 +1,4 @@
-//! What must hold before a change of an application is planned.
+//! Preconditions for planning an application upgrade.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +9,24 @@ use crate::{
     Manifest, MeterNumber, PlanApplication, RehearsalPlan, Safeguards, Shape, Stage, TRANSFORM, Upgrade, limits, moves,
 };
 
-/// The newest meter that every binary of level 1 knows.
+/// The newest meter that every level 1 binary supports.
 const METER_MAX: MeterNumber = MeterNumber(1);
 
-/// One thing that must hold.
+/// One precondition of an upgrade.
 pub(super) struct Precondition {
-    /// What it is, for programs.
+    /// The machine-readable name.
     pub(super) name: &'static str,
-    /// What holds, if it does.
+    /// The message shown when the precondition is met.
     pub(super) holds: &'static str,
-    /// Whether a version for which it does not hold may still be tried on what was: its answers have a meaning, though an
-    /// upgrade to it would not be a good one.
+    /// Whether replay may force a version that fails this check. Its results are still meaningful, although a real
+    /// upgrade would be rejected.
     pub(super) may_be_tried: bool,
-    /// Says why it does not.
+    /// The check, which returns the rejection if the precondition is not met.
     pub(super) check: fn(&Catalog, &PlanApplication, &Safeguards) -> Result<(), Decision>,
 }
 
-/// In the order in which they are looked at: the first that does not hold is what a plan is refused for, in every release.
+/// The preconditions in evaluation order. A plan is rejected for the first one that fails, so the order must be the
+/// same in every release.
 pub(super) const PRECONDITIONS: [Precondition; 12] = [
     Precondition {
         name: "manifest",
@@ -101,14 +102,15 @@ pub(super) const PRECONDITIONS: [Precondition; 12] = [
     },
 ];
 
-/// Refuses with the first that does not hold.
+/// Checks all preconditions, and returns the first rejection.
 pub(super) fn check(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     PRECONDITIONS
         .iter()
         .try_for_each(|precondition| (precondition.check)(catalog, plan, safeguards))
 }
 
-/// Refuses a version whose answers would mean nothing. Gives what else an upgrade to it would be refused for.
+/// Checks a version that replay forces. Fails if the version's results would be meaningless. Otherwise, returns the
+/// rejections that a real upgrade would receive.
 pub(super) fn check_trial(
     catalog: &Catalog,
     plan: &PlanApplication,
@@ -125,7 +127,7 @@ pub(super) fn check_trial(
     Ok(refusals)
 }
 
-/// What a change is to look after must go together with what else was asked.
+/// Checks that the safeguards are valid and consistent with the plan.
 pub(super) fn check_safeguards(
     catalog: &Catalog,
     plan: &PlanApplication,
@@ -192,7 +194,7 @@ fn check_rehearsal(plan: &RehearsalPlan) -> Result<(), Decision> {
     Ok(())
 }
 
-/// The version in force that the plan is to replace.
+/// Returns the manifest of the active version that the plan would replace.
 pub(super) fn in_force<'c>(catalog: &'c Catalog, plan: &PlanApplication) -> Option<&'c Manifest> {
     catalog
         .in_force(&plan.manifest.application)
@@ -212,8 +214,8 @@ fn check_running(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> R
     }
 }
 
-/// Nothing else is done with an application while a change of it runs: says which steps, of those that its stage takes, would
-/// end it.
+/// Returns the rejection for an operation on an application that has a running change. The message names the steps that
+/// can end the change in its current stage.
 pub(crate) fn under_way((id, change, upgrade): (ChangeId, &Change, &Upgrade)) -> Decision {
     let ends_by_itself = upgrade.finalize || upgrade.from.is_none();
     let first = match change.stage {
@@ -276,7 +278,7 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     let nothing = Contract::default();
     let promised = |contract: Option<&Contract>| {
         let mut promised = contract.unwrap_or(&nothing).clone();
-        // Decided when it was planned, and by whoever planned it.
+        // These fields are determined at planning time, so they do not identify the version.
         promised.transform = None;
         promised
             .schemas
@@ -298,7 +300,8 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     Err(refused("version_reused", reason))
 }
 
-/// Programs that contradict the manifest, or that nothing runs.
+/// Checks that the contract is consistent with the manifest and the level, and that the transform application is
+/// installed if it is needed.
 fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let Some(contract) = &safeguards.contract else {
         return Ok(());
@@ -330,7 +333,8 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     Ok(())
 }
 
-/// Whatever clients may send now, they may still send to the new version: they learn of it only after the switch.
+/// Checks that the new version accepts everything that clients can send now, because clients learn about it only after
+/// the switch.
 fn check_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let dropped = dropped_commands(catalog, plan, safeguards);
     if dropped.is_empty() || safeguards.allow_breaking.is_some() {
@@ -364,7 +368,7 @@ fn check_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     Err(refused("commands_dropped", reason))
 }
 
-/// A payload of which the planned version says otherwise what it may be than the version in force, under the same number.
+/// Returns a payload schema whose constraints differ from the active version's schema for the same payload version.
 pub(super) fn changed_schema<'s>(
     catalog: &Catalog,
     plan: &PlanApplication,
@@ -378,7 +382,7 @@ pub(super) fn changed_schema<'s>(
     })
 }
 
-/// A client that sends a version of a payload relies on what that version was.
+/// Checks that no payload version changes its schema, because existing clients rely on it.
 fn check_schemas(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let manifest = &plan.manifest;
     let changed = changed_schema(catalog, plan, safeguards).filter(|_| safeguards.allow_breaking.is_none());
@@ -394,7 +398,7 @@ fn check_schemas(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegua
     Err(refused("schema_changed", reason))
 }
 
-/// Whoever is pinned to a version of events goes on getting it, and nobody gets an earlier one than now.
+/// Checks that every pinned consumer can still be served, and that no stream's event version decreases.
 fn check_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let broken = broken_events(catalog, plan, safeguards);
     if broken.is_empty() || safeguards.allow_breaking.is_some() {
@@ -435,12 +439,13 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
     }
 }
 
-/// A version that is tried on what was has no time for it.
+/// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
+/// to move rows.
 fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     moves::check_due(catalog, plan, safeguards)
 }
 
-/// Every shape in which rows of a kept table may lie must be one that the new version reads.
+/// Checks that the new version can read every shape in which rows of its existing tables may be stored.
 fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let manifest = &plan.manifest;
     let Some(application) = catalog.applications.get(&manifest.application) else {
@@ -452,7 +457,7 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         if !is_kept && !application.tables.contains_key(&table.name) {
             continue;
         }
-        // It is another table then, whose rows are written in the shape of this version.
+        // The target of a move is a new table, whose rows are written in this version's shape.
         if moved.iter().any(|one| one.to == table.name) {
             continue;
         }

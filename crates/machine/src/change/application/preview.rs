@@ -1,4 +1,4 @@
-//! What planning a change would come to, without planning it.
+//! Dry runs of upgrade plans.
 
 use std::collections::BTreeSet;
 
@@ -9,57 +9,58 @@ use crate::{
     TableIndex, Upcast, Version, moves,
 };
 
-/// What a plan would come to, as things stand.
+/// The predicted result of a plan, given the current catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preview {
-    /// The version in force; none: it would be installed.
+    /// The active version, or `None` if the plan is an installation.
     pub from: Option<Version>,
-    /// All that must hold or should be known, in the order in which it is looked at.
+    /// Preconditions and warnings, in evaluation order.
     pub checks: Vec<Check>,
-    /// What would happen, in order.
+    /// The steps that the change would take, in order.
     pub steps: Vec<StepAhead>,
-    /// Rows that would move, each as between which tables.
+    /// The source and target table of each move.
     pub moves: Vec<(String, String)>,
 }
 
-/// Something that must hold, or that whoever plans should know.
+/// The result of a precondition, or a warning for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
-    /// What it is, for programs.
+    /// The machine-readable name.
     pub name: &'static str,
-    /// How it came out.
     pub verdict: Verdict,
-    /// For people: what holds, or what does not and what to do about it.
+    /// A human-readable result, with the remedy if the check failed.
     pub what: String,
-    /// The name of the plan's refusal, if it would be refused for it.
+    /// The error code with which this check would reject the plan, if any.
     pub code: Option<&'static str>,
 }
 
-/// How a check came out.
+/// The outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It holds.
+    /// The precondition is met.
     Met,
-    /// It does not hold yet, and whoever plans sees to it first.
+    /// The precondition is not met yet, but the client satisfies it before it submits the plan.
     Pending,
-    /// Nothing is refused for it, but it may not be what is wanted.
+    /// The plan would be accepted, but may have an unintended effect.
     Warning,
-    /// The plan would be refused for it.
+    /// The plan would be rejected.
     Refused,
 }
 
 /// A step that the change would take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepAhead {
-    /// What it is, for programs: `plan`, `prepare`, `move`, `index`, `verify`, `rehearse`, `switch`, `keep` or `finalize`.
+    /// The machine-readable name: `plan`, `prepare`, `move`, `index`, `verify`, `rehearse`, `switch`, `keep` or
+    /// `finalize`.
     pub name: &'static str,
-    /// What happens in it.
+    /// A description of the step.
     pub what: String,
-    /// What would undo it, and what that costs.
+    /// The way to undo the step, and its cost.
     pub undo: String,
 }
 
-/// Looks at a plan as things stand. Planned now, it would be refused where a check says so, and nowhere else.
+/// Evaluates a plan against the current catalog. If the plan were submitted now, it would be rejected if and only if a
+/// check reports so.
 #[must_use]
 pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Preview {
     let mut checks: Vec<Check> = PRECONDITIONS
@@ -127,7 +128,7 @@ fn warning(name: &'static str, what: String) -> Check {
     }
 }
 
-/// What a version breaks that may; `why` it may.
+/// Adds a warning for each breaking change that the plan allows. `why` is the operator's reason.
 fn tell_breaking(
     catalog: &Catalog,
     plan: &PlanApplication,
@@ -138,7 +139,7 @@ fn tell_breaking(
     let dropped = dropped_commands(catalog, plan, safeguards);
     let events = broken_events(catalog, plan, safeguards);
     let schema = changed_schema(catalog, plan, safeguards);
-    // The preconditions let them pass, and hold only but for them.
+    // With `allow_breaking`, these preconditions pass although they are violated, so do not list them as met.
     let is_broken = |check: &Check| match check.name {
         "commands" => !dropped.is_empty(),
         "events" => !events.is_empty(),
@@ -174,7 +175,7 @@ fn tell_breaking(
     checks.extend(warnings.map(|what| warning("breaking", format!("{what}, which is allowed: {why}"))));
 }
 
-/// What may be overlooked, though nothing forbids it.
+/// Adds warnings for effects that are allowed but easy to overlook.
 fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let after = &plan.manifest;
     let (old, new) = (before.version, after.version);
@@ -205,7 +206,7 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
     }
 }
 
-/// Tables that the version in force names and the new one does not.
+/// Adds a warning for tables that the active version declares and the new one does not.
 fn tell_dropped_tables(
     catalog: &Catalog,
     (plan, safeguards): (&PlanApplication, &Safeguards),
@@ -234,7 +235,7 @@ fn tell_dropped_tables(
     ));
 }
 
-/// Tables that the new version names, the version in force does not, and an earlier one did.
+/// Adds a warning for each table that the new version declares again after an earlier version dropped it.
 fn tell_old_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>) {
     let name = &after.application;
     let now = catalog.applications.get(name).map(|application| &application.tables);
@@ -253,7 +254,7 @@ fn tell_old_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>)
     }));
 }
 
-/// Streams whose events come in another version, and who goes on getting the one that it knows.
+/// Reports the streams whose event version increases, and the pinned consumers that downcasts continue to serve.
 fn tell_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let Some(contract) = &safeguards.contract else {
         return;
@@ -272,7 +273,7 @@ fn tell_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
             .collect();
         let who = match (served.as_slice(), pinned.as_slice()) {
             ([], []) => "no consumer is pinned to an earlier one".to_owned(),
-            // That is told where the plan is refused for it, or may break it.
+            // The `events` or `breaking` check already reports this case.
             ([], _) => continue,
             (served, _) => format!("programs go on giving {} the one that it knows", served.join(", ")),
         };
@@ -285,7 +286,7 @@ fn tell_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     }
 }
 
-/// Differences that are expected of what neither version has: a slip of the pen, mostly.
+/// Adds a warning for each expected difference that names something that neither version has, which is usually a typo.
 fn tell_unknown(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let has = |manifest: &Manifest, expected: &Expected| match expected.aspect {
         Aspect::Reply | Aspect::Timers => manifest.command(&expected.name).is_some(),
@@ -300,7 +301,7 @@ fn tell_unknown(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguar
     }));
 }
 
-/// Commands that come through by a program.
+/// Reports the currently accepted payload versions that will be upcast.
 fn tell_upcasts(before: &Manifest, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let upcasts = safeguards.contract.iter().flat_map(|contract| &contract.upcasts);
     let sent_now = |cast: &&Upcast| {
@@ -322,7 +323,7 @@ fn names<'m, T>(all: &'m [T], name: impl Fn(&'m T) -> &'m String) -> BTreeSet<&'
     all.iter().map(|one| name(one).as_str()).collect()
 }
 
-/// What was there and is there no more, as a list for people.
+/// Returns the names that are in `before` but not in `after`, separated by commas.
 fn gone(before: BTreeSet<&str>, after: BTreeSet<&str>) -> String {
     let gone: Vec<&str> = before.difference(&after).copied().collect();
     gone.join(", ")
@@ -399,7 +400,7 @@ fn steps(
     steps
 }
 
-/// Where a version is tried, as [`super::next_window`] chooses among the members.
+/// Describes the nodes on which a version is tested, as [`super::next_window`] chooses them.
 fn beside_leader(catalog: &Catalog) -> &'static str {
     match catalog.voters.union(&catalog.learners).count() {
         0 | 1 => "the leader, as there is no other node",
@@ -433,7 +434,7 @@ fn prepared(catalog: &Catalog, to: Version) -> String {
     )
 }
 
-/// What moves, before the switch and behind it.
+/// Describes the table moves before and after the switch.
 fn move_rows(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let moved = moves::planned(catalog, plan, safeguards);
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
@@ -450,7 +451,7 @@ fn move_rows(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards)
     ))
 }
 
-/// What is done for indexes that do not have the rows that are there yet.
+/// Describes the backfill of new indexes.
 fn fill_indexes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let name = &plan.manifest.application;
     let application = catalog.applications.get(name)?;
@@ -472,7 +473,7 @@ fn fill_indexes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     ))
 }
 
-/// How rows change, said behind the switch.
+/// Describes the shape changes, as a suffix for the switch step.
 fn reshaped(before: &Manifest, after: &Manifest) -> String {
     let reshaped: Vec<String> = after
         .tables
@@ -491,7 +492,7 @@ fn reshaped(before: &Manifest, after: &Manifest) -> String {
     }
 }
 
-/// When it goes back by itself.
+/// Describes the conditions for an automatic revert.
 fn kept(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let to = plan.manifest.version;
     let trap = safeguards.revert_on_trap.then(|| {

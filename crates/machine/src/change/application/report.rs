@@ -1,4 +1,4 @@
-//! What a change waits for, and what its next step is.
+//! The blockers and the next step of an application upgrade.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,16 @@ use crate::{
     indexes, moves,
 };
 
-/// What a change waits for, and the step that is due once it waits for nothing.
+/// The blockers of a change, and the step that is due once nothing blocks it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
-    /// Empty when nothing is in the way.
+    /// The conditions that prevent the next step.
     pub blockers: Vec<Blocker>,
-    /// The step that the leader takes by itself now.
+    /// The step that the leader should now take automatically.
     pub due: Option<Step>,
 }
 
-/// Looks at a change as of `now` (log time). A change that has ended, or is not there, waits for nothing.
+/// Reports on a change as of log time `now`. A finished or unknown change has no blockers.
 #[must_use]
 pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     let Some((change, upgrade)) = catalog
@@ -40,7 +40,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
             what,
         }));
     }
-    // Nothing is rehearsed before every voter is ready, so as long as one is not, that is what it waits for.
+    // A rehearsal cannot start before every voter is ready, so its blockers are reported only when there are no others.
     if blockers.is_empty() {
         let since = catalog.rehearsals.get(&id).and_then(|rehearsal| rehearsal.since);
         let rehearsal = super::rehearsal::blockers(catalog, id).into_iter();
@@ -99,7 +99,7 @@ fn blockers(catalog: &Catalog, (id, change, upgrade): (ChangeId, &Change, &Upgra
     blockers
 }
 
-/// What all voters would run, if all are ready and agree.
+/// Returns the digest of the instrumented module, if all voters are ready and report the same one.
 pub(crate) fn ready_digest(change: &Change, voters: &BTreeSet<NodeId>) -> Option<Digest> {
     let mut agreed = None;
     for voter in voters {

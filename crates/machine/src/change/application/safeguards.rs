@@ -1,43 +1,49 @@
-//! What a change does by itself: rehearses before the switch, and goes back behind it where the new version traps or refuses
-//! too much, or where nobody confirms it.
+//! Safeguards of an upgrade: a rehearsal and data verification before the switch, and an automatic revert after it if
+//! the new version traps, refuses too many commands, or is not confirmed.
 
 use std::fmt;
 
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{Contract, Failure, Index, RehearsalPlan, TimeMs, both_ends, limits, record};
 
-/// What was asked for when the change was planned. Numbered one by one in the log, so that a binary that does not know
-/// one of them stops there instead of leaving it out.
+/// The safeguards requested in a plan. Each field is encoded with its own tag, so a binary that does not know a tag
+/// parks instead of ignoring the field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Safeguards {
-    /// 1: milliseconds of log time after the switch within which it must be confirmed or finalized, or it is taken back.
+    /// Tag 1: the milliseconds of log time after the switch within which the change must be confirmed or finalized.
+    /// Otherwise, it is reverted.
     pub confirm_within_ms: Option<u64>,
-    /// 2: it is taken back at the first command on which the new version traps and the old one does not.
+    /// Tag 2: whether to revert at the first command on which the new version traps and the old one does not.
     pub revert_on_trap: bool,
-    /// 3: so many commands may the new version refuse that the old one would have applied; it is taken back at the next.
+    /// Tag 3: how many commands the new version may refuse that the old one would have applied. The next such refusal
+    /// reverts the change.
     pub refusals_max: Option<u64>,
-    /// 4: it may drop commands that clients may still send; why, for people.
+    /// Tag 4: the operator's reason for allowing breaking changes, such as dropping commands that clients may still
+    /// send.
     pub allow_breaking: Option<String>,
-    /// 5: the new version is rehearsed before the switch, and must do well.
+    /// Tag 5: the rehearsal that the new version must pass before the switch.
     pub rehearse: Option<RehearsalPlan>,
-    /// 6: every stored row is brought into the new shape and back before the switch, and must come through.
+    /// Tag 6: whether every stored row must survive a round trip through the new shape before the switch.
     pub verify_data: bool,
-    /// 7, and 8 for what it says of events, 9 for the schemas of commands, 10 for the differences that it declares, and 12 for the
-    /// indexes of its tables: what the version promises to those who do not change with it; kept with the version.
+    /// The version's contract, which is stored with the version once it is planned.
+    ///
+    /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
+    /// (moves), 14 (configuration) and 15 (internal commands).
     pub contract: Option<Box<Contract>>,
-    /// 11: why it was taken back by itself is kept with it; of its rehearsal, the samples that tell most; and a failure of the new
-    /// version alone stands in the way however many differences may be. A plan without that number goes on as it always did.
+    /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
+    /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
+    /// retain their original behavior.
     pub thorough: bool,
 }
 
 impl Safeguards {
-    /// Whether there is any.
+    /// Returns whether no safeguard is set.
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Safeguards::default()
     }
 
-    /// Whether it may go back by itself.
+    /// Returns whether any safeguard can revert the change automatically.
     #[must_use]
     pub fn may_go_back(&self) -> bool {
         self.confirm_within_ms.is_some() || self.revert_on_trap || self.refusals_max.is_some()
@@ -137,7 +143,7 @@ impl Codec for Safeguards {
     }
 }
 
-/// The parts of a contract that came first, each under its number.
+/// Encodes the parts of a contract with tags 7 to 10.
 fn encode_contract(contract: &Contract, out: &mut Vec<u8>) {
     put_varint(7, out);
     contract.of_commands().encode(out);
@@ -155,7 +161,7 @@ fn encode_contract(contract: &Contract, out: &mut Vec<u8>) {
     }
 }
 
-/// Encodes the parts of a contract that are numbered from 12 on.
+/// Encodes the parts of a contract with tags from 12.
 fn encode_later_parts(contract: &Contract, out: &mut Vec<u8>) {
     if !contract.indexes.is_empty() {
         put_varint(12, out);
@@ -175,18 +181,19 @@ fn encode_later_parts(contract: &Contract, out: &mut Vec<u8>) {
     }
 }
 
-/// A change with safeguards, and what came of them.
+/// The safeguards of a change, and their current state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Guarded {
-    /// What was asked for.
+    /// The safeguards that the plan requested.
     pub safeguards: Safeguards,
-    /// Log time at which it is taken back, as long as it is neither confirmed nor at an end.
+    /// The log time at which the change is reverted, unless it is confirmed or ends first.
     pub deadline: Option<TimeMs>,
-    /// Where it was taken back by itself.
+    /// The position at which the change was reverted automatically, if it was.
     pub reverted: Option<AutomaticRevert>,
-    /// Commands that the new version refused and the old one would have applied, where that is counted.
+    /// The number of commands that the new version refused and the old one would have applied. Counted only if
+    /// `refusals_max` is set.
     pub refusals: u64,
-    /// Why it was taken back by itself, where the plan has that kept.
+    /// The cause of the automatic revert. Recorded only if the plan is `thorough`.
     pub cause: Option<RevertCause>,
 }
 
@@ -203,7 +210,7 @@ impl Codec for Guarded {
         deadline.encode(out);
         reverted.encode(out);
         refusals.encode(out);
-        // Where the plan does not ask for it, the bytes are those of before there was any.
+        // Omit the cause for other plans, so that their encoding is unchanged from before this field existed.
         if safeguards.thorough {
             cause.encode(out);
         }
@@ -224,25 +231,25 @@ impl Codec for Guarded {
     }
 }
 
-/// Where a change was taken back by itself.
+/// The position in the log at which a change was reverted automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AutomaticRevert {
-    /// The entry.
+    /// The entry during which the revert happened.
     pub index: Index,
-    /// The command of it, counted from 0, that was the first to be answered by the old version again; 0 where the time
-    /// to confirm it had passed.
+    /// The zero-based position of the first command in that entry that the old version ran again. It is 0 if the
+    /// confirmation deadline passed.
     pub place: u64,
 }
 record!(AutomaticRevert { index, place });
 
-/// Why a change was taken back by itself. What versions say of it is the same on every node, as their replies are.
+/// The cause of an automatic revert. Like replies, the application's messages in it are identical on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RevertCause {
-    /// 1: nobody confirmed it in so many milliseconds of log time.
+    /// Tag 1: the change was not confirmed within this many milliseconds of log time.
     Unconfirmed(u64),
-    /// 2: the new version failed on a command of that name, and the old one did not.
+    /// Tag 2: the new version failed on the named command, and the old one did not.
     Failed(String, Failure),
-    /// 3: the new version refused one command too many that the old one would have applied: its name, and what it said.
+    /// Tag 3: the new version exceeded the refusal limit. Contains the command's name and the refusal.
     Refused(String, String),
 }
 

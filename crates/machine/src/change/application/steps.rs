@@ -1,4 +1,4 @@
-//! What each step does to the application.
+//! The effect of each change step on an application.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     Trigger, Upgrade, Version, indexes,
 };
 
-/// Takes a step that the change's stage allows; says what it did, or why not.
+/// Performs a step that the change's stage allows. Returns the history event, or the rejection.
 pub(in crate::change) fn take(
     catalog: &mut Catalog,
     (index, time): (Index, TimeMs),
@@ -33,7 +33,7 @@ fn upgrade_of(catalog: &Catalog, id: ChangeId) -> Result<Upgrade, Decision> {
     upgrade.ok_or_else(|| refused("unknown_change", format!("there is no change {id}")))
 }
 
-/// The switch itself: what is checked here is checked on every node at this very entry.
+/// Switches to the new version. Every node checks the blockers again at this entry.
 fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<Happened, Decision> {
     let blockers = report(catalog, id, time).blockers;
     if let Some(blocker) = blockers.first() {
@@ -52,7 +52,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     } = &upgrade;
     let table_next = catalog.table_next;
     let tables_before = take_over(catalog, name, index, *to).ok_or_else(missing)?;
-    // An installation has nothing to go back to.
+    // An installation has no previous version to revert to.
     let ends_here = upgrade.finalize || from.is_none();
     if let Some(change) = catalog.changes.get_mut(&id) {
         change.switch_index = Some(index);
@@ -82,7 +82,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     })
 }
 
-/// A version that is kept answers from the entry after `index` on. Gives the tables of the version before.
+/// Makes a stored version active from the entry after `index`. Returns the previous version's tables.
 pub(super) fn take_over(
     catalog: &mut Catalog,
     name: &str,
@@ -141,7 +141,7 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<Happened, Decision> {
     })
 }
 
-/// The application of a change, if that waits for rows that cannot be moved.
+/// Returns the name of the change's application, if the change needs approval for rows that cannot be moved.
 fn unmoved(catalog: &Catalog, id: ChangeId) -> Option<String> {
     let name = &catalog.upgrade(id)?.application;
     let moving = catalog.moving(name).filter(|moving| !moving.approved)?;
@@ -189,12 +189,12 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     application.reversible = None;
     application.history.push((index, from));
     catalog.follow_names(&name, index);
-    // All that is in tables that rows moved to was carried back.
+    // The target tables of moves need not be retained, because all of their rows were propagated back.
     let moving = catalog.moving(&name);
     gone.retain(|_, id| !moving.is_some_and(|moving| moving.is_target(*id)));
     catalog.keep_tables(&name, &gone);
     if let Some(upgrade) = catalog.changes.get_mut(&id).and_then(Change::upgrade_mut) {
-        // At level 1 tables that only the version has that is taken back are known by this alone.
+        // At level 1, this is the only record of the tables that only the reverted version declared.
         upgrade.tables_before.extend(gone);
     }
     conversion::begin_again(catalog, time, &name, reverted);
@@ -227,7 +227,7 @@ pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result
     Ok(Happened::Aborted)
 }
 
-/// Takes a change back that must not stay. The cause is kept where it is given.
+/// Reverts a change because a safeguard was triggered, and records `cause` if it is given.
 pub(crate) fn revert_by_itself(
     catalog: &mut Catalog,
     id: ChangeId,
@@ -235,7 +235,8 @@ pub(crate) fn revert_by_itself(
     trigger: Trigger,
     cause: Option<RevertCause>,
 ) {
-    // The version that took over at an entry answers from the next one on, or from a command of this one on.
+    // A version that is activated at an entry runs from the next one. If the old version runs this whole entry, it was
+    // therefore activated at the previous entry.
     let took_over = match at.place {
         0 => Index(at.index.0.saturating_sub(1)),
         _ => at.index,

@@ -1,48 +1,49 @@
-//! What a level of the cluster changed, by name: apply asks for a feature, and never compares numbers of levels.
+//! The features that each level enables. Apply checks for a feature by name, and never compares level numbers.
 //!
-//! A node of the last release applies the same entries at level 1 in the same way for ever. Whatever changes a reply, or a byte
-//! of entries, state, snapshots or digests is a feature of a later level.
+//! The behavior of a released level never changes, so that nodes of different releases apply the same entries
+//! identically. Anything that changes a reply, or a byte of entries, state, snapshots or digests, must be a feature of
+//! a later level.
 
 use crate::{Catalog, Level};
 
-/// Something that works in another way from a level on.
+/// A behavior that is enabled from a certain level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
-    /// A table that the version in force does not name keeps its rows under its name.
+    /// A table that the active version does not declare retains its rows under its name.
     KeptTables,
-    /// A session refuses another request under a sequence that it has used.
+    /// A session rejects a different request that reuses a sequence number.
     RequestHashes,
-    /// A command on which the application panicked fails with the panic's text.
+    /// The failure of a command that panicked includes the panic message.
     PanicTexts,
-    /// A change goes on without voters that are down.
+    /// A change can proceed without voters that are down.
     AbsentVoters,
-    /// Words for people are no part of what nodes compare, so that another binary may have better ones.
+    /// Human-readable messages are excluded from the digest, so that a new binary can reword them.
     WordlessDigests,
-    /// Settings of the cluster as a whole.
+    /// Settings can be made cluster-wide.
     Settings,
-    /// A node passes a command on to the leader over the connection that it has to it.
+    /// A node forwards commands to the leader over its existing peer connection.
     PassedCommands,
-    /// Members are taken out and replaced.
+    /// Members can be removed and replaced.
     Members,
-    /// Tables have indexes.
+    /// Tables can have secondary indexes.
     Indexes,
-    /// Changes of a table's rows are kept for whoever follows it.
+    /// Tables can have change feeds.
     Feeds,
-    /// Applications give themselves commands for later.
+    /// Applications can schedule commands with timers.
     Timers,
-    /// Rows move from table to table.
+    /// An upgrade can move rows between tables.
     Moves,
-    /// A version has a configuration beside its code.
+    /// A version can have a configuration in addition to its code.
     Config,
-    /// It is known when a table was written last.
+    /// The catalog records when each table was last written.
     TableUse,
-    /// Rows come from another cluster.
+    /// Rows can be migrated from another cluster.
     Migrations,
-    /// One cluster takes over from another, with its clients.
+    /// A cluster can take over another cluster's clients.
     Takeovers,
-    /// The log says who may do what, and who has asked for what.
+    /// Roles are replicated through the log, and requests are audited.
     Access,
-    /// Kafka's clients have topics, producers and groups.
+    /// Kafka topics, producers and consumer groups are supported.
     Topics,
     /// Session ids, producer ids, feed cursors and random numbers differ after a recovery or a restore.
     UniqueIds,
@@ -50,7 +51,7 @@ pub enum Feature {
     AppendTimes,
     /// A timer records the version of its payload when it is scheduled.
     TimerVersions,
-    /// A timer whose command fails is kept and retried.
+    /// A timer whose command fails is retained and retried.
     FailedTimers,
     /// A manifest can reserve commands for timers.
     InternalCommands,
@@ -73,7 +74,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// All of them, in the order of their levels.
+    /// All features, ordered by level.
     pub const ALL: [Feature; 31] = [
         Feature::KeptTables,
         Feature::RequestHashes,
@@ -108,7 +109,7 @@ impl Feature {
         Feature::DocumentsUpgrade,
     ];
 
-    /// The first level that has it.
+    /// Returns the first level that has this feature.
     #[must_use]
     pub fn level(self) -> Level {
         match self {
@@ -146,7 +147,7 @@ impl Feature {
         }
     }
 
-    /// What is wrong in a cluster without it, for people.
+    /// Returns a human-readable description of the limitation of a cluster without this feature.
     #[must_use]
     pub fn fault(self) -> &'static str {
         match self {
@@ -210,13 +211,13 @@ impl Feature {
 }
 
 impl Catalog {
-    /// Whether the cluster's level has that feature.
+    /// Returns whether the cluster's level includes `feature`.
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         self.cluster.level >= feature.level()
     }
 
-    /// What is wrong in this cluster until its level is raised, for people.
+    /// Returns human-readable descriptions of the limitations that raising the level would remove.
     pub fn faults(&self) -> impl Iterator<Item = &'static str> {
         let missing = Feature::ALL.into_iter().filter(|feature| !self.has(*feature));
         missing.map(Feature::fault)

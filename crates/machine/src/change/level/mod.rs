@@ -1,8 +1,10 @@
-//! The level of the cluster: what its nodes do alike since an entry has switched it on.
+//! The cluster's level: the set of features that all nodes use, from the entry that enables it.
 //!
-//! Nodes of earlier releases stop at any entry that they do not know. So a raise is planned by whoever looks, with facts that every
-//! release registers, and its switch is the first entry of it. A hold is a member that registers no higher level than the one that is
-//! on, though its binary knows a higher one: to nodes of every release it is one more that is not ready.
+//! Nodes of earlier releases park at any entry that they do not know. A raise is therefore not planned in the log. Its
+//! readiness is computed from the registrations, which every release writes, and its switch is its only entry.
+//!
+//! A member holds the level by registering the current level as its maximum, although its binary supports a higher one.
+//! To nodes of every release, it then looks like a member that is not ready.
 
 pub(crate) mod features;
 
@@ -15,19 +17,19 @@ use crate::{
     RegisterNode, Stage, Subject, TimeMs,
 };
 
-/// Between a binary's version and the highest level that it knows, in the registration of a member that holds the level.
+/// The separator between a binary's version and its real maximum level, in the registration of a member that holds the
+/// level.
 const HOLDS: &str = ", holds the level; knows ";
 
-/// What stands between the cluster and its next level.
+/// The next level, and the blockers of raising to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NextLevel {
-    /// The level to come.
     pub level: Level,
-    /// Members that do not know it, and those that hold it; empty when it may be raised.
+    /// Members that do not support the level or that hold it. If empty, the level can be raised.
     pub blockers: Vec<Blocker>,
 }
 
-/// Looks at what would be raised next, if this cluster has a member that knows a higher level.
+/// Returns the next level and its blockers, or `None` if no member supports a higher level.
 #[must_use]
 pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) -> Option<NextLevel> {
     let level = Level(catalog.cluster.level.0 + 1);
@@ -65,7 +67,8 @@ fn leaves_majority(catalog: &Catalog, without: &BTreeSet<NodeId>) -> bool {
     without.is_empty() || catalog.is_majority(catalog.voters.difference(without).count())
 }
 
-/// Raises the level, or says why not. `without`: members that will need a newer binary before they apply on.
+/// Raises the level, or rejects the request. The members in `without` will need a newer binary before they can continue
+/// to apply entries.
 pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: RaiseWithout) -> Decision {
     let RaiseWithout { level, without } = asked;
     if level.0 != catalog.cluster.level.0 + 1 {
@@ -118,31 +121,31 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked
     Decision::Done { index }
 }
 
-/// The level of the cluster, from one to the next.
+/// A raise of the cluster's level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Raise {
-    /// The level before.
+    /// The previous level.
     pub from: Level,
-    /// The level that was switched on.
+    /// The enabled level.
     pub to: Level,
 }
 crate::record!(Raise { from, to });
 
 impl Node {
-    /// The highest level that its binary knows, if it registers a lower one to hold the cluster's.
+    /// If this node holds the level, returns the highest level that its binary really supports.
     #[must_use]
     pub fn holds(&self) -> Option<Level> {
         let (_, knows) = self.binary.split_once(HOLDS)?;
         knows.parse().ok().map(Level)
     }
 
-    /// Its binary's version alone.
+    /// Returns the binary's version, without any hold suffix.
     #[must_use]
     pub fn version(&self) -> &str {
         self.binary.split(HOLDS).next().unwrap_or_default()
     }
 
-    /// How it registers, with what it registers now.
+    /// Returns a registration request with the node's current values.
     fn registration(&self) -> RegisterNode {
         RegisterNode {
             nonce: self.nonce,
@@ -156,8 +159,8 @@ impl Node {
 }
 
 impl Catalog {
-    /// What the members register to hold the level: all that know a higher one, so that it is held whichever of them goes back to an
-    /// older binary.
+    /// Returns the registrations that hold the level. Every member that supports a higher level gets one, so the hold
+    /// survives the downgrade of any of them.
     #[must_use]
     pub fn hold_level(&self) -> Vec<RegisterNode> {
         let members = self
@@ -169,13 +172,13 @@ impl Catalog {
             .collect()
     }
 
-    /// Whether some node holds the level.
+    /// Returns whether any node holds the level.
     #[must_use]
     pub fn is_level_held(&self) -> bool {
         self.cluster.nodes.values().any(|node| node.holds().is_some())
     }
 
-    /// What the members that hold the level register to let it go.
+    /// Returns the registrations that release the hold.
     #[must_use]
     pub fn release_level(&self) -> Vec<RegisterNode> {
         let held = self
@@ -191,7 +194,7 @@ impl Catalog {
         released.collect()
     }
 
-    /// The raises that are kept for the record.
+    /// Returns the level raises among the retained changes.
     pub fn raises(&self) -> impl DoubleEndedIterator<Item = (&Change, Raise)> {
         let changes = self.changes.values();
         changes.filter_map(|change| match change.subject {
@@ -206,7 +209,7 @@ impl Catalog {
 }
 
 impl RegisterNode {
-    /// The same from a member that holds the cluster's level.
+    /// Converts this registration to one that holds the cluster at `level`.
     #[must_use]
     pub fn holding(self, level: Level) -> RegisterNode {
         RegisterNode {

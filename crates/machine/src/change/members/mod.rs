@@ -1,6 +1,8 @@
-//! Who votes. A plan names all voters to come. Once those that are new have caught up, the leader has the Raft group change to them
-//! in one joint step, however many differ; the entry with the new members ends the change. Members that it takes out are forgotten,
-//! and their ids are never used again.
+//! Membership changes.
+//!
+//! A plan names the complete set of future voters. Once the new voters have caught up, the leader changes the Raft
+//! configuration in one joint-consensus step, however many voters differ. The entry with the new configuration
+//! completes the change. Removed members are deleted from the catalog, and their ids are never reused.
 
 mod newcomers;
 mod notes;
@@ -26,21 +28,22 @@ pub(crate) use recovery::recover;
 pub use recovery::{Recover, Recovered};
 pub(crate) use registration::{found, register};
 
-/// The name of a node that was given none. It says nothing of whose place a node is to take.
+/// The default node name. A node with this name does not implicitly replace a member with the same name.
 pub const UNNAMED: &str = "a";
 
-/// Plans who votes.
+/// The plan of a membership change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PlanMembers {
-    /// Who votes now, as whoever planned it saw it: one that has come since is not to be taken out unseen.
+    /// The current voters, as the planner saw them. This prevents the accidental removal of a voter that has joined
+    /// since.
     pub before: BTreeSet<NodeId>,
-    /// All voters to come.
+    /// The complete set of future voters.
     pub voters: BTreeSet<NodeId>,
-    /// Also where fewer members may fail afterwards.
+    /// Whether to proceed even if the cluster will tolerate fewer failures.
     pub degrade: bool,
-    /// Why, for people.
+    /// The operator's reason.
     pub reason: String,
-    /// What is to be done beside that.
+    /// Further options of the change.
     pub beside: Beside,
 }
 
@@ -69,7 +72,7 @@ impl Codec for PlanMembers {
 }
 
 impl PlanMembers {
-    /// That a member leaves, whether it votes or not.
+    /// Returns a plan that removes a voter or a learner.
     #[must_use]
     pub fn without(catalog: &Catalog, node: NodeId, reason: &str) -> PlanMembers {
         let mut voters = catalog.voters.clone();
@@ -88,16 +91,16 @@ impl PlanMembers {
     }
 }
 
-/// What a change does beside changing who votes.
+/// The options of a membership change, in addition to its set of voters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Beside {
-    /// Voters that lose their vote and stay members. All others that lose it are members no more.
+    /// Voters that become learners. All other former voters are removed from the cluster.
     pub demoted: BTreeSet<NodeId>,
-    /// Members without a vote that are members no more.
+    /// Learners that are removed from the cluster.
     pub dropped: BTreeSet<NodeId>,
-    /// How the voters change.
+    /// The method of changing the voters.
     pub way: Way,
-    /// Voters whose nodes do not exist yet.
+    /// New voters whose nodes do not exist yet.
     pub expected: Vec<Newcomer>,
 }
 record!(Beside {
@@ -107,30 +110,30 @@ record!(Beside {
     expected
 });
 
-/// How the voters change.
+/// A method of changing the voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Way {
-    /// In one joint step, once those that are new have caught up.
+    /// Joint consensus, once the new voters have caught up.
     #[default]
     Joint,
-    /// In a single step without a joint one: exactly one voter differs.
+    /// A single step without joint consensus. Exactly one voter may differ.
     OneStep,
-    /// In one joint step at once: those that are new get the data while they vote.
+    /// Joint consensus, immediately. The new voters receive the data while they already count towards the quorum.
     BeforeData,
 }
 numbered!(Way { Joint = 1, OneStep = 2, BeforeData = 3 });
 
-/// The change from some voters to others.
+/// The voters before and after a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Roster {
-    /// Who voted when it was planned.
+    /// The voters when the change was planned.
     pub before: BTreeSet<NodeId>,
-    /// Who is to vote.
+    /// The future voters.
     pub after: BTreeSet<NodeId>,
 }
 record!(Roster { before, after });
 
-/// Why that plan would be refused, for what it says itself.
+/// Returns the reason why apply would reject the plan, if it would.
 #[must_use]
 pub fn check_members(catalog: &Catalog, asked: &PlanMembers) -> Option<String> {
     match check(catalog, asked) {
@@ -139,7 +142,7 @@ pub fn check_members(catalog: &Catalog, asked: &PlanMembers) -> Option<String> {
     }
 }
 
-/// Plans the change, or says why not.
+/// Plans a membership change, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), asked: PlanMembers) -> Decision {
     if let Err(refused) = check(catalog, &asked) {
         return refused;
@@ -217,7 +220,7 @@ fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &Beside) ->
     Ok(())
 }
 
-/// Takes a step of a change that has not switched.
+/// Performs a step of a membership change whose Raft configuration has not started to change.
 pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, Step)) -> Result<Happened, Decision> {
     match step {
         Step::Abort => {
@@ -240,12 +243,12 @@ pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, S
     }
 }
 
-/// Whether the Raft group has the members still that it had when the change was planned.
+/// Returns whether the Raft group still has the voters that it had when the change was planned.
 pub(super) fn has_not_begun(catalog: &Catalog, subject: &Subject) -> bool {
     matches!(subject, Subject::Members(roster) if roster.before == catalog.voters && roster.after != roster.before)
 }
 
-/// The Raft group has other members since `at`: the change that wanted them is done.
+/// Completes the running membership change, if the Raft configuration now matches its plan.
 pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     let Some((id, _, roster)) = catalog.members_change() else {
         return;
@@ -272,7 +275,8 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     catalog.note(id, at, Happened::MembersChanged);
 }
 
-/// What it waits for: only the leader knows when somebody has caught up, so no step is due by itself.
+/// Returns the change's blockers. No step is ever reported as due, because only the leader knows when a node has caught
+/// up.
 pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Report {
     let planned = change.history.first().map_or(TimeMs(0), |event| event.time);
     let new = roster.after.difference(&catalog.voters);
@@ -295,7 +299,7 @@ pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Rep
 }
 
 impl Catalog {
-    /// The change of the members that has not ended.
+    /// Returns the running membership change, if any.
     #[must_use]
     pub fn members_change(&self) -> Option<(ChangeId, &Change, &Roster)> {
         self.changes.iter().find_map(|(id, change)| match &change.subject {
@@ -309,7 +313,7 @@ impl Catalog {
         })
     }
 
-    /// The voter whose place a learner may take: the only one that has its name.
+    /// Returns the voter that a learner may replace: the only voter with the same name.
     #[must_use]
     pub fn namesake(&self, learner: NodeId) -> Option<NodeId> {
         let is_voter = |node: &NodeId| *node != learner && self.voters.contains(node);
@@ -318,7 +322,8 @@ impl Catalog {
         voters.next().is_none().then_some(only)
     }
 
-    /// All members of that one's name, itself among them. The name of nodes that were given none says nothing.
+    /// Returns all members with the same name as `node`, including `node`. Returns none if `node` only has the default
+    /// name.
     pub fn called_as(&self, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         let name = |node: &NodeId| self.cluster.nodes.get(node).map(|node| node.name.as_str());
         let own = name(&node).filter(|own| *own != UNNAMED || self.member_notes(node).named);
@@ -326,7 +331,7 @@ impl Catalog {
         members.filter(move |other| own.is_some() && name(other) == own)
     }
 
-    /// Why that node, which was a member, is none any more.
+    /// Returns a message that explains why a former member was removed.
     #[must_use]
     pub fn why_removed(&self, node: NodeId) -> String {
         let recoveries = self.cluster.members.recoveries.iter().zip(2..);
@@ -341,7 +346,7 @@ impl Catalog {
         }
     }
 
-    /// Whether a node of that id was a member, and was taken out. An id is never used again.
+    /// Returns whether a node with this id was a member and has been removed. Ids are never reused.
     #[must_use]
     pub fn was_removed(&self, node: NodeId) -> bool {
         node != NodeId(0) && node < self.cluster.node_next && !self.cluster.nodes.contains_key(&node)

@@ -1,4 +1,5 @@
-//! Members that are to vote before their nodes exist. A node that registers under the name of one is that member.
+//! Voters that are added before their nodes exist. The first node to register under such a voter's name becomes that
+//! member.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +9,17 @@ use crate::{Catalog, Node, NodeId, limits, record};
 /// A member whose node does not exist yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Newcomer {
-    /// The name under which it will register.
+    /// The name under which the node will register.
     pub name: String,
-    /// Where its peers will reach it.
+    /// The address at which peers will reach the node.
     pub peer_address: String,
 }
 record!(Newcomer { name, peer_address });
 
-/// In the place of what tells a node from others, until it has registered.
+/// The placeholder nonce of a member whose node has not registered yet.
 const NOT_YET: u64 = 0;
 
-/// Why those that a plan expects cannot be.
+/// Validates the members that a plan adds before their nodes exist.
 pub(super) fn check(catalog: &Catalog, beside: &Beside) -> Result<(), String> {
     if beside.expected.is_empty() {
         return Ok(());
@@ -48,7 +49,7 @@ pub(super) fn check(catalog: &Catalog, beside: &Beside) -> Result<(), String> {
 }
 
 impl PlanMembers {
-    /// All that are to vote, with the ids that those get whose nodes do not exist yet.
+    /// Returns all future voters, including the ids that will be assigned to those whose nodes do not exist yet.
     #[must_use]
     pub fn after(&self, catalog: &Catalog) -> BTreeSet<NodeId> {
         let new = (catalog.cluster.node_next.0..).zip(&self.beside.expected);
@@ -61,7 +62,7 @@ impl PlanMembers {
 }
 
 impl Catalog {
-    /// Takes in members whose nodes do not exist yet.
+    /// Adds placeholder members whose nodes do not exist yet.
     pub fn expect(&mut self, expected: &[Newcomer]) {
         for Newcomer { name, peer_address } in expected {
             let node = Node {
@@ -69,7 +70,7 @@ impl Catalog {
                 name: name.clone(),
                 peer_address: peer_address.clone(),
                 http_address: String::new(),
-                // Its binary says more once it comes.
+                // The node reports its real maximum level when it registers.
                 level_max: self.cluster.level,
                 binary: String::new(),
             };
@@ -78,14 +79,14 @@ impl Catalog {
         }
     }
 
-    /// Which member a node is that registers under that name for the first time.
+    /// Returns the placeholder member that a node becomes when it first registers under `name`.
     pub(super) fn expected(&self, name: &str) -> Option<NodeId> {
         let mut nodes = self.cluster.nodes.iter();
         let (id, _) = nodes.find(|(_, node)| node.nonce == NOT_YET && node.name == name)?;
         Some(*id)
     }
 
-    /// The plan that expected some was given up.
+    /// Removes the placeholder members of an aborted plan.
     pub(super) fn expect_nobody(&mut self) {
         let voters = &self.voters;
         let nodes = &mut self.cluster.nodes;

@@ -1,4 +1,4 @@
-//! What the cluster knows of its members beside how they registered: what they say of themselves, and what operators want of them.
+//! Member attributes other than the registration. Some are reported by the members, and others are set by operators.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use super::recovery::Recovered;
 use crate::refusal::refused;
 use crate::{Catalog, Decision, Index, NodeId, limits, record, variants};
 
-/// What belongs to the members, from level 2 on.
+/// Membership metadata, available from level 2.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberCatalog {
-    /// By member; none of one of which there is nothing to know.
+    /// The attributes of each member. Members with only default values are omitted.
     pub notes: BTreeMap<NodeId, MemberNotes>,
-    /// The member that was last asked to lead, and by which entry.
+    /// The latest leadership transfer request: its entry, and the member that should lead.
     pub asked_to_lead: Option<(Index, NodeId)>,
-    /// What the change that is under way does beside changing the voters.
+    /// The options of the running membership change.
     pub beside: Beside,
-    /// Every time that the cluster went on without a majority of its members.
+    /// Every recovery from a lost quorum.
     pub recoveries: Vec<Recovered>,
 }
 record!(MemberCatalog {
@@ -26,18 +26,18 @@ record!(MemberCatalog {
     recoveries
 });
 
-/// What is known of one member.
+/// The attributes of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberNotes {
-    /// Where it stands: what is in one zone may fail together. Empty where it has not said.
+    /// The member's zone, a failure domain. Empty if the member has not reported one.
     pub zone: String,
-    /// It has no vote, and is to have none.
+    /// Whether the member is a learner that must not be promoted automatically.
     pub learner: bool,
-    /// It is about to be stopped: it does not lead, and clients go elsewhere.
+    /// Whether the member is about to be stopped. It then does not lead, and clients are directed to other nodes.
     pub drained: bool,
-    /// It was given its name, although that is the one that nodes have without: it means the member of that name.
+    /// Whether the node was explicitly given the default name, so that it can replace the member with that name.
     pub named: bool,
-    /// `HOST:PORT` where it speaks Kafka's protocol; empty: it does not.
+    /// The `HOST:PORT` of the member's Kafka listener, or an empty string if it has none.
     pub kafka: String,
 }
 record!(MemberNotes {
@@ -48,39 +48,33 @@ record!(MemberNotes {
     kafka
 });
 
-/// Says something of a member.
+/// An entry that updates one attribute of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NoteMember {
-    /// Which.
+    /// The member.
     pub node: NodeId,
-    /// What.
+    /// The update.
     pub what: MemberNote,
 }
 record!(NoteMember { node, what });
 
-/// What can be said of a member.
+/// An update of a member's attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberNote {
-    /// Where it stands.
+    /// Sets the member's zone.
     Zone {
         /// The zone's name.
         name: String,
     },
-    /// Whether it stays without a vote.
-    Learner {
-        /// Whether.
-        stays: bool,
-    },
-    /// Whether it is about to be stopped.
-    Drained {
-        /// Whether.
-        is: bool,
-    },
-    /// It is to lead, once.
+    /// Sets whether the member remains a learner.
+    Learner { stays: bool },
+    /// Sets whether the member is about to be stopped.
+    Drained { is: bool },
+    /// Requests one leadership transfer to the member.
     Lead,
-    /// It was given its name.
+    /// Records that the member's name was given explicitly.
     Named,
-    /// Where it speaks Kafka's protocol.
+    /// Sets the address of the member's Kafka listener.
     Kafka {
         /// See [`MemberNotes::kafka`].
         address: String,
@@ -95,7 +89,7 @@ variants!(MemberNote {
     6 Kafka { address },
 });
 
-/// Notes it, or says why not.
+/// Updates a member's attribute, or rejects the request.
 pub(crate) fn note(catalog: &mut Catalog, index: Index, asked: NoteMember) -> Decision {
     let NoteMember { node, what } = asked;
     if !catalog.cluster.nodes.contains_key(&node) {
@@ -147,13 +141,13 @@ pub(crate) fn note(catalog: &mut Catalog, index: Index, asked: NoteMember) -> De
 }
 
 impl Catalog {
-    /// What is known of that member.
+    /// Returns a member's attributes.
     #[must_use]
     pub fn member_notes(&self, node: NodeId) -> MemberNotes {
         self.cluster.members.notes.get(&node).cloned().unwrap_or_default()
     }
 
-    /// Whether that member is about to be stopped.
+    /// Returns whether a member is about to be stopped.
     #[must_use]
     pub fn is_drained(&self, node: NodeId) -> bool {
         self.cluster.members.notes.get(&node).is_some_and(|notes| notes.drained)

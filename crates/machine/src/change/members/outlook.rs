@@ -1,4 +1,5 @@
-//! How many more members may fail before commands wait: now, and while and after others vote.
+//! Fault tolerance: the number of additional members that can fail without losing the quorum, before, during and after
+//! a membership change.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,42 +9,41 @@ use super::{PlanMembers, Way};
 use crate::change::history::{Named, all};
 use crate::{Catalog, NodeId, numbered, record, variants};
 
-/// What a plan means for the cluster's tolerance of failures. Without a plan: how things are.
+/// The cluster's fault tolerance in each phase of a plan. Without a plan, it covers only the current voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outlook {
-    /// In the order in which they come.
+    /// The phases, in chronological order.
     pub steps: Vec<OutlookStep>,
-    /// What of the last step is worth knowing.
+    /// Warnings about the voters of the last phase.
     pub cautions: Vec<Caution>,
 }
 record!(Outlook { steps, cautions });
 
-/// A time in which the same members vote.
+/// A phase during which the Raft configuration does not change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutlookStep {
-    /// Which.
     pub when: When,
-    /// A majority of each of these must agree.
+    /// The sets of voters. A quorum of each set must agree.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// So many more may fail; none: there is no majority, and commands wait.
+    /// The number of additional members that can fail, or `None` if there is no quorum.
     pub may_fail: Option<u64>,
 }
 record!(OutlookStep { when, voters, may_fail });
 
-/// Times of a change.
+/// A phase of a membership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
-    /// As things are.
+    /// The current configuration.
     Before,
-    /// While majorities of the old and of the new voters must agree.
+    /// Joint consensus, which requires quorums of both the old and the new voters.
     During,
-    /// Once it is done.
+    /// The final configuration.
     After,
 }
 numbered!(When { Before = 1, During = 2, After = 3 });
 
 impl When {
-    /// The stable name in the public API.
+    /// Returns the stable name used in the public API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -57,16 +57,16 @@ impl When {
 /// A weakness of a set of voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caution {
-    /// Cut in two like that, neither side has a majority.
+    /// A network partition into these two halves would leave neither with a quorum.
     Halves {
         /// One side.
         one: Vec<Named>,
-        /// The other.
+        /// The other side.
         other: Vec<Named>,
     },
-    /// Without that zone there is no majority.
+    /// Losing this zone would lose the quorum.
     Zone {
-        /// Its name.
+        /// The zone's name.
         zone: String,
     },
 }
@@ -76,7 +76,7 @@ variants!(Caution {
 });
 
 impl Caution {
-    /// The stable name in the public API.
+    /// Returns the stable name used in the public API.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -103,7 +103,7 @@ impl fmt::Display for Caution {
     }
 }
 
-/// How many more of the voters may fail so that there is still a majority in each of the groups; none: one has none now.
+/// Returns how many more voters can fail while every group retains a quorum, or `None` if some group has no quorum now.
 #[must_use]
 pub fn may_fail<'g>(
     groups: impl IntoIterator<Item = &'g BTreeSet<NodeId>>,
@@ -121,7 +121,8 @@ fn majority(voters: usize) -> u64 {
 }
 
 impl Outlook {
-    /// What comes of a plan, given who answers now. Whoever is new is waited for, unless it is to vote before it has the data.
+    /// Computes the fault tolerance of a plan, given which nodes are alive. New voters count as alive because the
+    /// change waits for them, unless they vote before they have the data.
     #[must_use]
     pub fn of(catalog: &Catalog, plan: Option<&PlanMembers>, lives: impl Fn(NodeId) -> bool) -> Outlook {
         let before = &catalog.voters;
@@ -137,7 +138,7 @@ impl Outlook {
             };
         };
         let after = &plan.after(catalog);
-        // So that those are named whose nodes do not exist yet.
+        // Add the placeholder members, so that the warnings can name them.
         let mut catalog = Cow::Borrowed(catalog);
         if !plan.beside.expected.is_empty() {
             catalog.to_mut().expect(&plan.beside.expected);
@@ -164,7 +165,8 @@ impl Outlook {
         }
     }
 
-    /// Why the plan that this is of is not to be: fewer members could fail at some time of it than now.
+    /// Returns the reason to reject the plan, if one of its phases would have no quorum or tolerate fewer failures than
+    /// the cluster does now.
     #[must_use]
     pub fn degrades(&self, plan: &PlanMembers) -> Option<String> {
         let now = self.now().unwrap_or(0);
@@ -182,13 +184,13 @@ impl Outlook {
         }
     }
 
-    /// How many may fail as things are.
+    /// Returns the number of failures that the cluster currently tolerates.
     #[must_use]
     pub fn now(&self) -> Option<u64> {
         self.steps.first()?.may_fail
     }
 
-    /// How many may fail at the worst time from now on.
+    /// Returns the lowest number of tolerated failures in any future phase.
     #[must_use]
     pub fn least(&self) -> Option<u64> {
         self.steps.iter().skip(1).map(|step| step.may_fail).min().flatten()
@@ -214,14 +216,15 @@ fn cautions(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<Caution> {
     halves(catalog, voters, &zones).into_iter().chain(needed).collect()
 }
 
-/// The cut that leaves no majority: between zones, where one is possible there.
+/// Returns a partition of an even number of voters that leaves neither half with a quorum. Prefers a partition along
+/// zone boundaries.
 fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, Vec<NodeId>>) -> Option<Caution> {
     let half = voters.len() / 2;
     if voters.is_empty() || voters.len() % 2 == 1 {
         return None;
     }
     let groups: Vec<&Vec<NodeId>> = zones.values().collect();
-    // More zones than that are as many as there are voters.
+    // Limit the search to 16 zones. With more, there is about one voter per zone anyway.
     let choices = 1_u32 << groups.len().min(16);
     let chosen = |choice: u32| -> BTreeSet<NodeId> {
         let taken = groups.iter().enumerate().filter(|(place, _)| choice >> place & 1 == 1);
@@ -240,7 +243,7 @@ mod tests {
     use crate::codec::Codec;
     use crate::{ClusterCatalog, MemberNotes};
 
-    /// Every set of the first `count` nodes.
+    /// Returns every subset of the first `count` nodes.
     fn subsets(count: u64) -> impl Iterator<Item = BTreeSet<NodeId>> {
         (0..1_u64 << count).map(move |bits| {
             (1..=count)
@@ -254,7 +257,8 @@ mod tests {
         (group & alive).len() * 2 > group.len()
     }
 
-    /// All plans from and to up to five voters, whoever is alive: what is said is what happens when so many fail, whichever they are.
+    /// Checks exhaustively, for all plans with up to five voters and all sets of live nodes, that the reported
+    /// tolerance is exact.
     #[test]
     fn no_plan_tolerates_less_than_is_said_nor_more() {
         const NODES: u64 = 5;

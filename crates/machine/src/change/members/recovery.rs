@@ -1,22 +1,24 @@
-//! A cluster that has lost a majority of its voters for good goes on from what one survivor holds.
+//! Recovery from the permanent loss of a quorum, based on the log of one surviving member.
 
 use std::collections::BTreeSet;
 
 use crate::change::lifecycle;
 use crate::{Catalog, Decision, Happened, Index, NodeId, Stage, TimeMs, limits, record};
 
-/// Written into the log of the survivor while it does not run, behind the entry that makes it the only voter.
+/// The recovery entry. It is written to the survivor's log while the node is stopped, after the entry that makes the
+/// survivor the only voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recover {
-    /// Whose log the cluster goes on with.
+    /// The member whose log the cluster continues from.
     pub survivor: NodeId,
-    /// Members that are gone for good. They are no members any more, and their ids are never used again.
+    /// The permanently lost members. They are removed, and their ids are never reused.
     pub dead: BTreeSet<NodeId>,
-    /// The last entry that the survivor held: what was acknowledged behind it is lost.
+    /// The last entry in the survivor's log. Commands acknowledged after it are lost.
     pub held: Index,
-    /// The last entry that a survivor knew to be committed: those between the two may never have been acknowledged, and stay.
+    /// The last entry that a survivor knew to be committed. Entries between this one and `held` are retained, although
+    /// they may never have been acknowledged.
     pub committed: Index,
-    /// Why, for people.
+    /// The operator's reason.
     pub reason: String,
 }
 record!(Recover {
@@ -39,14 +41,14 @@ impl Recover {
     }
 }
 
-/// A recovery that has happened. The first begins the cluster's second epoch.
+/// The record of a completed recovery. The first recovery starts the cluster's second epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovered {
-    /// The entry that says so.
+    /// The index of the recovery entry.
     pub index: Index,
-    /// When.
+    /// The log time of the recovery.
     pub time: TimeMs,
-    /// What was done.
+    /// The content of the recovery entry.
     pub how: Recover,
 }
 record!(Recovered { index, time, how });
@@ -57,13 +59,13 @@ pub(crate) fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), how
         catalog.note(id, (index, time), Happened::Aborted);
     }
     catalog.cluster.nodes.retain(|node, _| !how.dead.contains(node));
-    // Some may have joined behind what the survivor held: they are no members either.
+    // Nodes may have registered in the lost entries, so skip the ids that they could have received.
     catalog.cluster.node_next.0 += limits::NODES_MAX as u64;
     let members = &mut catalog.cluster.members;
     members.notes.retain(|node, _| !how.dead.contains(node));
     members.beside = super::Beside::default();
     members.recoveries.push(Recovered { index, time, how });
-    // Places behind what the survivor held are given again, to other changes: whoever has read up to there must begin anew.
+    // Positions after the survivor's last entry are reused for different writes, so every feed reader must start again.
     for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
         feed.since = index;
     }
@@ -73,7 +75,7 @@ pub(crate) fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), how
 }
 
 impl Catalog {
-    /// Counts from 1, and one more with each recovery.
+    /// Returns the epoch, which starts at 1 and increases with each recovery.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.cluster.members.recoveries.len() as u64 + 1

@@ -1,16 +1,16 @@
-//! Nodes say who and where they are, and get their ids.
+//! Node registration: nodes report their names and addresses, and receive their ids.
 
 use crate::change::members::{newcomers, recovery};
 use crate::machine::TABLE_FIRST;
 use crate::refusal::refused;
 use crate::{Body, Catalog, Decision, Genesis, Index, Level, Node, NodeId, RegisterNode, TimeMs, limits};
 
-/// Begins the cluster with its founder.
+/// Initializes the cluster and registers its founding node.
 pub(crate) fn found(catalog: &mut Catalog, genesis: Genesis) {
     catalog.cluster.id = genesis.cluster;
     catalog.cluster.level = genesis.level;
     catalog.table_next = TABLE_FIRST;
-    // The founder is node 1 to the Raft group already: nobody else may ever be given that id.
+    // Raft already knows the founder as node 1, so no other node may ever receive that id.
     catalog.cluster.node_next = NodeId(1);
     register(catalog, genesis.founder);
 }
@@ -77,7 +77,7 @@ pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decisio
 }
 
 impl Catalog {
-    /// Takes in what an entry says of who the members are, and nothing else: for whoever cannot apply the log.
+    /// Applies only the membership information of an entry. This is for callers that cannot apply the log.
     pub fn hear(&mut self, index: Index, body: Body) {
         match body {
             Body::Genesis(genesis) if self.cluster.level == Level(0) => found(self, genesis),

@@ -1,5 +1,5 @@
-//! Rows and changes of another cluster as they come, a batch an entry. Each is written as a command would write it, so indexes, feeds and
-//! moves follow.
+//! Imports rows and writes from the source cluster, one batch per entry. Each row is written as a command would write
+//! it, so indexes, feeds and moves are updated.
 
 use bytes::Bytes;
 
@@ -13,23 +13,23 @@ use crate::{
     Unconverted, Unfit, record,
 };
 
-/// What changes rows that come from another cluster, for those who follow their table.
+/// The command name that a table's feed reports for imported rows.
 const MIGRATE: &str = "migrate";
 
-/// Takes the next rows and changes of one table.
+/// An entry that imports the next batch of one table's rows and writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeRows {
-    /// Of which migration.
+    /// The migration.
     pub change: ChangeId,
-    /// The table's place in its plan.
+    /// The table's position in the plan.
     pub table: u64,
-    /// How far the table must be, so that a batch of an earlier leader does nothing.
+    /// The cursor that the table must have reached. This makes an outdated batch from a former leader a no-op.
     pub after: String,
-    /// In order.
+    /// The rows, in the source's order.
     pub rows: Vec<ArrivedRow>,
-    /// The cursor behind all of them, and behind what had no row.
+    /// The cursor after the whole batch, including any source positions that yielded no row.
     pub next: String,
-    /// The other cluster's entry up to which all is here then, if all rows have come.
+    /// The source index up to which the table is complete after this batch, if the initial copy has finished.
     pub reached: Option<Index>,
 }
 record!(TakeRows {
@@ -41,18 +41,17 @@ record!(TakeRows {
     reached
 });
 
-/// A row as it is in the other cluster, or was after one of its commands.
+/// A row of the source cluster, either from the initial copy or as written by a later command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArrivedRow {
-    /// The cursor behind it.
+    /// The source's cursor after this row.
     pub cursor: String,
-    /// Its key.
     pub key: Bytes,
     /// The document's shape.
     pub shape: Shape,
-    /// The document; none: the row is gone.
+    /// The document, or `None` if the row was deleted.
     pub document: Option<Bytes>,
-    /// When the row is deleted; none: it stays.
+    /// The row's expiry time, if it has one.
     pub until: Option<TimeMs>,
 }
 record!(ArrivedRow {
@@ -63,18 +62,18 @@ record!(ArrivedRow {
     until
 });
 
-/// What came of a row.
+/// The result of importing one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Taken {
     Written,
     Deleted,
-    /// The program gives no document for it.
+    /// The program produced no document for the row, or an operator skipped it.
     LeftOut,
-    /// It is so already.
+    /// The local row was already identical.
     Same,
 }
 
-/// What an outcome says that is none of a row that was taken.
+/// Returns the message for an outcome that did not import its row.
 fn why_not(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied(reply) | Outcome::Refused(reply) => String::from_utf8_lossy(reply).into_owned(),
@@ -83,7 +82,7 @@ fn why_not(outcome: &Outcome) -> String {
     }
 }
 
-/// A row that cannot be taken, and as much of the reason as is kept.
+/// Builds the record of a row that cannot be imported, with a truncated reason.
 fn unfit(key: &Bytes, why: String) -> Unfit {
     Unfit {
         key: key.clone(),
@@ -93,7 +92,7 @@ fn unfit(key: &Bytes, why: String) -> Unfit {
 }
 
 impl Machine {
-    /// What reads and writes the rows must be here before any of them is taken.
+    /// Checks that all code needed to import the migration's rows is available, before any row is written.
     pub(crate) fn require_code_for(&self, id: ChangeId, world: &mut World<'_>) -> Result<(), Stop> {
         let Some((.., migration)) = self.catalog.migrations().find(|(one, ..)| *one == id) else {
             return Ok(());
@@ -105,7 +104,7 @@ impl Machine {
         ready.transpose().map(drop).map_err(Stop::from)
     }
 
-    /// Takes rows, up to the first that cannot be taken.
+    /// Imports a batch of rows, and stops at the first one that fails.
     pub(crate) fn take_rows(
         &mut self,
         index: Index,
@@ -163,7 +162,7 @@ impl Machine {
             one.skip = one.skip.filter(|_| asked.reached.is_none());
         }
         self.position.digest.chain(&self.trail);
-        // What nodes did alike is part of what they compare, and the reason for people is not.
+        // The progress is part of the digest that the nodes compare. The human-readable reason is not.
         let mut said = one.clone();
         if let Some(row) = &mut said.stuck {
             row.why.clear();
@@ -173,7 +172,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Notes how far a table is.
+    /// Stores a table's progress.
     fn keep_arrived(&mut self, (change, place): (ChangeId, usize), one: Arrived, index: Index) {
         let time = self.position.time;
         let catalog = self.catalog_mut();
@@ -186,7 +185,7 @@ impl Machine {
         settle(catalog, change, (index, time));
     }
 
-    /// Writes a row as it comes, or says why it cannot be.
+    /// Imports one row. The inner error is the reason why it cannot be imported.
     fn take_row(
         &mut self,
         (index, place): (Index, usize),
@@ -217,7 +216,8 @@ impl Machine {
         }
     }
 
-    /// Has the application take a row by a command of its own, or says why it does not.
+    /// Imports one row by sending it to the application as a command. The inner error is the reason why the command did
+    /// not succeed.
     fn send_row(
         &mut self,
         (index, place): (Index, usize),

@@ -1,9 +1,9 @@
-//! What may come from another cluster.
+//! Validation of migration plans.
 
 use super::{Migration, MigrationTable, PlanMigration};
 use crate::{ApplicationVersion, Catalog, ClusterId, limits};
 
-/// Why it is refused, for people.
+/// Validates a plan. The error is a human-readable reason.
 pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), String> {
     let PlanMigration {
         application,
@@ -29,7 +29,7 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
         ));
     };
     let is_address = |address: &String| !address.is_empty() && address.len() <= limits::ADDRESS_BYTES_MAX;
-    // Somebody sends the rows.
+    // In an import, a client sends the rows, so there is no source cluster.
     let is_sent = *cluster == ClusterId(0) && from.is_empty();
     if from.is_empty() != is_sent || from.len() > limits::MIGRATION_ADDRESSES_MAX || !from.iter().all(is_address) {
         let most = limits::MIGRATION_ADDRESSES_MAX;

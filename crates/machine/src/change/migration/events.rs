@@ -1,5 +1,5 @@
-//! Events of another cluster as they come, behind those that are here: each keeps its offset and its time, so that consumers go on where they
-//! stand.
+//! Appends events from the source cluster to local streams. Each event retains its offset and timestamp, so consumers
+//! can continue from their positions.
 
 use bytes::Bytes;
 
@@ -8,29 +8,31 @@ use crate::machine::{Machine, World};
 use crate::refusal::refused;
 use crate::{ChangeId, Decision, Index, Offset, TimeMs, record};
 
-/// How far a stream is. Where it goes on is where it ends here.
+/// The progress of one stream in a migration. The copy resumes at the local stream's end offset.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ArrivedEvents {
-    /// The other cluster's entry up to which all is here, once all have come.
+    /// The source index up to which the stream is complete. `None` until the initial copy has finished.
     pub reached: Option<Index>,
-    /// Events that have come.
+    /// The number of events copied.
     pub taken: u64,
 }
 record!(ArrivedEvents { reached, taken });
 
-/// Takes the next events of a stream.
+/// An entry that imports the next batch of a stream's events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeEvents {
-    /// Of which migration.
+    /// The migration.
     pub change: ChangeId,
-    /// The stream's place in its plan.
+    /// The stream's position in the plan.
     pub stream: u64,
-    /// Where the stream must end, so that a batch of an earlier leader does nothing. If nothing comes with it, it may also end before: then it
-    /// begins there, since events between are let go in the other cluster.
+    /// The offset at which the local stream must end. This makes an outdated batch from a former leader a no-op.
+    ///
+    /// If `events` is empty, the local stream may also end earlier. It then restarts at this offset, because the source
+    /// has trimmed the events in between.
     pub from: Offset,
-    /// In order.
+    /// The events, in offset order.
     pub events: Vec<ArrivedEvent>,
-    /// The other cluster's entry up to which all is here then, if all have come.
+    /// The source index up to which the stream is complete after this batch, if the initial copy has finished.
     pub reached: Option<Index>,
 }
 record!(TakeEvents {
@@ -41,16 +43,15 @@ record!(TakeEvents {
     reached
 });
 
-/// An event as it is in the other cluster.
+/// An event of the source cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArrivedEvent {
-    /// The time of its entry there.
+    /// The log time of the event's entry in the source cluster.
     pub time: TimeMs,
-    /// Its key, if it has one.
+    /// The key, if any.
     pub key: Option<Bytes>,
-    /// Its value.
     pub value: Bytes,
-    /// The version of its value.
+    /// The event version.
     pub version: u16,
 }
 record!(ArrivedEvent {
@@ -61,7 +62,7 @@ record!(ArrivedEvent {
 });
 
 impl Machine {
-    /// Takes events, or says why not.
+    /// Appends a batch of events, or rejects the entry.
     pub(crate) fn take_events(&mut self, index: Index, asked: &TakeEvents, world: &mut World<'_>) -> Decision {
         let catalog = self.catalog.clone();
         let place = usize::try_from(asked.stream).unwrap_or(usize::MAX);

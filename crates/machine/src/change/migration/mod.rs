@@ -1,7 +1,7 @@
-//! Rows of another cluster, copied while that one serves, and followed from there on.
+//! Migrations, which copy rows from a running source cluster and then follow its writes.
 //!
-//! The leader reads the other cluster's tables and their feeds; what has come stands in the log, with the place where the next leader goes
-//! on. Only places in the other cluster's log count, and no clock of either.
+//! The leader reads the source's tables and their feeds. Each batch is written to the log with the cursor from which a
+//! new leader can resume. Progress is measured only by positions in the source's log, never by either cluster's clock.
 
 mod arrival;
 mod check;
@@ -24,28 +24,29 @@ pub(crate) use arrival::Taken;
 pub use arrival::{ArrivedRow, TakeRows};
 pub use events::{ArrivedEvent, ArrivedEvents, TakeEvents};
 
-/// Plans a migration.
+/// The plan of a migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanMigration {
-    /// The application, which both clusters have.
+    /// The application, which must be installed on both clusters.
     pub application: String,
-    /// Where the other cluster's nodes serve HTTP.
+    /// The HTTP addresses of the source cluster's nodes.
     pub from: Vec<String>,
-    /// The other cluster.
+    /// The source cluster's id.
     pub cluster: ClusterId,
-    /// Its tables, in the order in which they are copied.
+    /// The tables, in the order in which they are copied.
     pub tables: Vec<MigrationTable>,
-    /// Streams whose events come too, as they are.
+    /// The streams whose events are copied unchanged.
     pub streams: Vec<String>,
-    /// All rows are here as of that entry of the other cluster, and only what has changed since comes.
+    /// If set, this cluster already has all rows as of this source index, and only later writes are copied.
     pub since: Option<Index>,
-    /// Go on with what changes there once all rows have come.
+    /// Whether to keep replicating the source's writes after the initial copy.
     pub follow: bool,
-    /// The application comes as a whole, and takes no commands here meanwhile: they would change what is overwritten, or be left behind.
+    /// Whether the whole application is migrated. It then accepts no commands on this cluster during the migration,
+    /// because their writes would be overwritten or missing at the source.
     pub whole: bool,
-    /// Rows a second, at most.
+    /// The maximum number of rows per second.
     pub rate: u64,
-    /// When it is stopped where not all rows have come.
+    /// The time at which the migration is stopped if the initial copy has not finished.
     pub deadline: Option<TimeMs>,
 }
 record!(PlanMigration {
@@ -69,18 +70,20 @@ impl PlanMigration {
     }
 }
 
-/// A table whose rows come.
+/// A table that a migration copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MigrationTable {
-    /// Its name in the other cluster.
+    /// The table's name in the source cluster.
     pub from: String,
-    /// Its name here.
+    /// The table's name in this cluster.
     pub to: String,
-    /// What makes the document of a row here, in jq, from its key and document there; `null` leaves it out. Empty: it stays as it is.
+    /// A jq program that computes the local document from the source row's key and document. A `null` result skips the
+    /// row. If empty, documents are copied unchanged.
     pub program: String,
-    /// What makes the document there again, where the other cluster takes rows back; empty: nothing does, unless it stays as it is.
+    /// The inverse of `program`, used to replicate rows back to the source. If empty, rows can be replicated back only
+    /// if they are copied unchanged.
     pub undo: String,
-    /// The command of the application that takes each row, and each change of one; empty: it is written by itself.
+    /// The application command that imports each row and each later write. If empty, rows are written directly.
     pub command: String,
 }
 record!(MigrationTable {
@@ -91,18 +94,17 @@ record!(MigrationTable {
     command
 });
 
-/// A migration, and how far it is.
+/// A migration and its progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Migration {
-    /// What was planned.
     pub plan: PlanMigration,
-    /// Whether it waits for an operator.
+    /// Whether an operator has paused the migration.
     pub paused: bool,
-    /// What keeps the leader from reading the other cluster, for people.
+    /// A human-readable error that prevents the leader from reading the source, or an empty string.
     pub trouble: String,
-    /// How far each table is, in the order of the plan.
+    /// The progress of each table, in the plan's order.
     pub tables: Vec<Arrived>,
-    /// The same for its streams.
+    /// The progress of each stream, in the plan's order.
     pub streams: Vec<ArrivedEvents>,
 }
 record!(Migration {
@@ -114,12 +116,12 @@ record!(Migration {
 });
 
 impl Migration {
-    /// Whether it waits for somebody.
+    /// Returns whether the migration needs an operator, because it is paused or stuck on a row.
     pub(crate) fn is_held_up(&self) -> bool {
         self.paused || self.tables.iter().any(|one| one.stuck.is_some())
     }
 
-    /// Whether all that the other cluster had with that entry is here.
+    /// Returns whether everything up to the source's index `entry` has been copied.
     #[must_use]
     pub fn has_reached(&self, entry: Index) -> bool {
         let tables = self.tables.iter().map(|one| one.reached);
@@ -128,24 +130,24 @@ impl Migration {
     }
 }
 
-/// How far a table is.
+/// The progress of one table in a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Arrived {
-    /// The other cluster's cursor behind the last row or change that was taken; empty: none was.
+    /// The source's cursor after the last imported row or write. Empty before the first one.
     pub cursor: String,
-    /// The other cluster's entry up to which all is here, once all rows have come.
+    /// The source index up to which the table is complete. `None` until the initial copy has finished.
     pub reached: Option<Index>,
-    /// Rows and changes that were looked at.
+    /// The number of rows and writes processed.
     pub read: u64,
-    /// Rows that were written.
+    /// The number of rows written.
     pub written: u64,
-    /// Rows that were deleted.
+    /// The number of rows deleted.
     pub deleted: u64,
-    /// Rows that the program or an operator has left out.
+    /// The number of rows that the program or an operator skipped.
     pub left_out: u64,
-    /// A row that cannot be taken, which the next ones wait for.
+    /// A row that cannot be imported, and that blocks the following rows.
     pub stuck: Option<Unfit>,
-    /// A row that is left out when it comes again, as an operator has said.
+    /// The key of a row that an operator chose to skip when it is retried.
     pub skip: Option<Bytes>,
 }
 record!(Arrived {
@@ -162,7 +164,7 @@ record!(Arrived {
 impl Arrived {
     fn since(entry: Option<Index>) -> Arrived {
         Arrived {
-            // As whoever follows a table names an entry.
+            // This is the feed cursor syntax for a log index.
             cursor: entry.map(|entry| format!("e{entry}")).unwrap_or_default(),
             reached: entry,
             ..Arrived::default()
@@ -170,18 +172,18 @@ impl Arrived {
     }
 }
 
-/// Steers a migration.
+/// An entry that pauses, resumes or throttles a migration, or reports its status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SteerMigration {
-    /// Which.
+    /// The migration.
     pub change: ChangeId,
-    /// Whether it waits from now on. Going on, it tries a row again that could not be taken.
+    /// The new paused state, if it changes. Resuming also retries a row that could not be imported.
     pub paused: Option<bool>,
-    /// Rows a second, at most.
+    /// The new limit in rows per second, if it changes.
     pub rate: Option<u64>,
-    /// Leave a row out that cannot be taken.
+    /// Whether to skip a row that cannot be imported.
     pub skip: bool,
-    /// What keeps the leader from reading the other cluster; none: nothing new.
+    /// An error that prevents the leader from reading the source. `None` leaves the recorded error unchanged.
     pub trouble: Option<String>,
 }
 record!(SteerMigration {
@@ -192,7 +194,7 @@ record!(SteerMigration {
     trouble
 });
 
-/// Plans it, or says why not.
+/// Plans a migration, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigration) -> Decision {
     if let Err(why) = check::check(catalog, &plan) {
         return refused("migration_invalid", why);
@@ -213,7 +215,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigrati
     Decision::Planned(id)
 }
 
-/// Steers it, or says why not.
+/// Updates a running migration, or rejects the request.
 pub(crate) fn steer(catalog: &mut Catalog, index: Index, asked: SteerMigration) -> Decision {
     let Some(migration) = catalog.migration_mut(asked.change) else {
         return refused("unknown_change", format!("no migration {} is under way", asked.change));
@@ -243,7 +245,7 @@ pub(crate) fn steer(catalog: &mut Catalog, index: Index, asked: SteerMigration) 
     Decision::Done { index }
 }
 
-/// Takes a step of one that has not ended.
+/// Performs a step of a running migration.
 pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Happened, Decision> {
     match step {
         Step::Abort => {
@@ -263,7 +265,7 @@ pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Ha
     }
 }
 
-/// Nothing comes from that cluster any more.
+/// Ends all migrations from `cluster`.
 pub(crate) fn end_from(catalog: &mut Catalog, cluster: ClusterId, at: (Index, TimeMs)) {
     let ended: Vec<ChangeId> = catalog.migrations_from(cluster).map(|(id, ..)| id).collect();
     for migration in ended {
@@ -272,7 +274,7 @@ pub(crate) fn end_from(catalog: &mut Catalog, cluster: ClusterId, at: (Index, Ti
     }
 }
 
-/// Where all rows have come, it is done, or follows what changes.
+/// Once the initial copy is complete, finalizes the migration or, if it follows the source, marks it as ready.
 fn settle(catalog: &mut Catalog, id: ChangeId, at: (Index, TimeMs)) {
     let Some((_, change, migration)) = catalog.migrations().find(|(one, ..)| *one == id) else {
         return;
@@ -295,7 +297,7 @@ fn settle(catalog: &mut Catalog, id: ChangeId, at: (Index, TimeMs)) {
     }
 }
 
-/// What it waits for.
+/// Returns the migration's blockers.
 pub(super) fn report(change: &Change, migration: &Migration) -> Report {
     let since = change.history.last().map_or(TimeMs(0), |event| event.time);
     let tables = migration.plan.tables.iter().zip(&migration.tables);
@@ -322,22 +324,22 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
     }
 }
 
-/// A table whose rows have not all come.
+/// The status of a table whose copy is incomplete or stuck.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArrivalAhead {
-    /// Its name here.
+    /// The table's name in this cluster.
     pub table: String,
-    /// Rows and changes that were looked at.
+    /// The number of rows and writes processed.
     pub read: u64,
-    /// Whether that waits for an operator.
+    /// Whether an operator has paused the migration.
     pub paused: bool,
-    /// What keeps the leader from reading the other cluster.
+    /// The error that prevents the leader from reading the source, or an empty string.
     pub trouble: String,
-    /// A row that cannot be taken.
+    /// A row that cannot be imported.
     pub stuck: Option<Unfit>,
 }
 
-/// What is wrong, and what to do about it.
+/// Describes the status and any remedy.
 impl fmt::Display for ArrivalAhead {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ArrivalAhead {
@@ -361,7 +363,7 @@ impl fmt::Display for ArrivalAhead {
 }
 
 impl Catalog {
-    /// Migrations that have not ended.
+    /// Returns the running migrations.
     pub fn migrations(&self) -> impl Iterator<Item = (ChangeId, &Change, &Migration)> {
         let running = self.changes.iter().filter(|(_, change)| !change.stage.is_final());
         running.filter_map(|(id, change)| match &change.subject {
@@ -374,7 +376,8 @@ impl Catalog {
         })
     }
 
-    /// Applications that come from another cluster as a whole, each by a change. They take no commands here until then.
+    /// Returns the applications that are being migrated as a whole, each with its change. They accept no commands on
+    /// this cluster until the migration ends.
     pub(crate) fn arriving(&self) -> impl Iterator<Item = (&str, ChangeId)> {
         let whole = self.migrations().filter(|(.., migration)| migration.plan.whole);
         whole.map(|(id, _, migration)| (migration.plan.application.as_str(), id))

@@ -1,5 +1,7 @@
-//! What clients have at a cluster beside rows and events: sessions with their replies, the places of consumers, timers that applications
-//! have set, and their tokens and roles. It is read from a cluster that has stopped, and kept aside until that one has handed over: only then is it this one's.
+//! Transfer of client state in a takeover: sessions with their replies, consumer positions, timers, tokens and roles.
+//!
+//! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
+//! source has handed over.
 
 use std::ops::Bound;
 
@@ -12,26 +14,26 @@ use crate::machine::{CARRIED_TABLE, Machine, Stop, World};
 use crate::timers::{TIMER_TABLE, has_failed, key_of, with_failure};
 use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limits, record};
 
-/// One of them.
+/// One item of transferred client state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CarriedRow {
-    /// Which, and of what kind: in the order in which they are read.
+    /// The item's kind and identity. Items are read in key order.
     pub key: Bytes,
-    /// What it is, as it lies in the state.
+    /// The item, encoded as it is in the state.
     pub value: Bytes,
 }
 record!(CarriedRow { key, value });
 
-/// Behind this stands the id of a session.
+/// The key prefix of a session. The session's id follows.
 const SESSION: u8 = 1;
-/// Behind this stand a stream, a zero, and the name of a consumer.
+/// The key prefix of a consumer. The stream, a zero byte and the consumer's name follow.
 const CONSUMER: u8 = 2;
-/// Behind this stand whose timer it is, a zero, and its key.
+/// The key prefix of a timer. Its owner, a zero byte and its key follow.
 const TIMER: u8 = 3;
-/// Who may do what, as one.
+/// The key of the single row that contains the access control state.
 const ACCESS: u8 = 4;
 
-/// A consumer with the version that it is pinned to.
+/// A consumer, with the event version that it is pinned to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct PinnedConsumer {
     consumer: Consumer,
@@ -40,10 +42,10 @@ struct PinnedConsumer {
 record!(PinnedConsumer { consumer, pin });
 
 impl Machine {
-    /// Sessions, consumers and timers behind a key, up to some bytes of them, and whether there are more.
+    /// Returns a size-limited page of the client state after the key `after`, and whether more follows.
     ///
     /// # Errors
-    /// The disk failed.
+    /// Fails on a disk error.
     pub fn carried(&self, behind: &[u8], state: &dyn StateRead) -> Result<(Vec<CarriedRow>, bool), StateError> {
         let mut page = Page::default();
         let (kind, rest) = behind.split_first().unwrap_or((&0, &[]));
@@ -57,7 +59,7 @@ impl Machine {
             }
         }
         if *kind <= CONSUMER {
-            // Plain topics stay in their cluster.
+            // Plain topics are not transferred.
             for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| !is_partition(stream)) {
                 let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
                 let pin = self.catalog.pin(stream, name);
@@ -67,7 +69,7 @@ impl Machine {
             }
         }
         for name in self.catalog.applications.keys() {
-            // Rows that expire have theirs from the rows.
+            // Row expiry timers are not included, because they are rebuilt from the copied rows.
             let own = key_of(name, b"");
             let last = [&[TIMER], &own[1..]].concat();
             let (from, prefix) = match behind.strip_prefix(last.as_slice()) {
@@ -101,7 +103,8 @@ impl Machine {
         Ok((page.rows, false))
     }
 
-    /// Keeps them aside, or says which cannot come. Where this cluster served before that one, what it has itself is void by then.
+    /// Writes rows to the staging table. The inner error describes a row that cannot be transferred. If `returns` is
+    /// set, this cluster's own sessions are outdated and will be deleted, so they cannot conflict.
     pub(super) fn set_aside(
         &mut self,
         rows: &[CarriedRow],
@@ -134,19 +137,20 @@ impl Machine {
         Ok(Ok(()))
     }
 
-    /// Deletes what this cluster had of an earlier time, when it served before the other one; false where some of it is left.
+    /// Deletes the outdated client state from the time when this cluster served before the source did. Returns `false`
+    /// if some remains.
     pub(super) fn forget_void(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         self.sessions.forget_all();
         let consumers = self.consumers().clone();
         for (stream, name, _) in consumers.iter().filter(|(stream, ..)| !is_partition(stream)) {
             self.unpin(stream, name);
-            // It was just there.
+            // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(stream, name);
         }
         Ok(self.forget_timers(limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX)
     }
 
-    /// Takes some of what was kept aside; false where some of it is left.
+    /// Activates a batch of the staged state. Returns `false` if some remains.
     pub(super) fn take_carried(&mut self, returns: bool, world: &mut World<'_>) -> Result<bool, Stop> {
         let (rows, all) = self.aside(limits::PURGE_ROWS_MAX, world)?;
         for row in &rows {
@@ -155,7 +159,7 @@ impl Machine {
                 Some((&CONSUMER, names)) => self.take_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
                 Some((&ACCESS, _)) => {
-                    // One that cannot be read gives nobody anything.
+                    // An undecodable access state grants nothing.
                     if let Ok(access) = Access::from_bytes(&row.value) {
                         self.catalog_mut().cluster.access.adopt(access, returns);
                     }
@@ -168,7 +172,7 @@ impl Machine {
         Ok(all)
     }
 
-    /// Deletes all that was kept aside: the other cluster serves on.
+    /// Deletes all staged state, because the source continues to serve.
     pub(super) fn drop_carried(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         for row in self.aside(usize::MAX, world)?.0 {
             replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, &row.key, None)?;
@@ -176,7 +180,7 @@ impl Machine {
         Ok(())
     }
 
-    /// What is kept aside, up to so many rows and some bytes, and whether that is all.
+    /// Returns up to `count` staged rows within a size limit, and whether these are all of them.
     fn aside(&self, count: usize, world: &mut World<'_>) -> Result<(Vec<CarriedRow>, bool), Stop> {
         let (mut rows, mut bytes, mut all) = (Vec::new(), 0, true);
         world.txn.scan(CARRIED_TABLE, &[], None, false, &mut |key, row| {
@@ -193,14 +197,15 @@ impl Machine {
         Ok((rows, all))
     }
 
-    /// One that cannot be read is gone: its client hears that its session has expired.
+    /// Adopts a session. An undecodable session is dropped, and its client receives a session expiry.
     fn take_session(&mut self, id: &[u8], value: &[u8]) {
         if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
             let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
         }
     }
 
-    /// One that cannot be read, and one past the number that a cluster keeps, begins anew.
+    /// Adopts a consumer. If it cannot be decoded or would exceed the consumer limit, it is dropped and must start
+    /// again.
     fn take_consumer(&mut self, names: &[u8], value: &[u8]) {
         let names = std::str::from_utf8(names).ok().and_then(|names| names.split_once('\0'));
         let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {
@@ -217,7 +222,7 @@ impl Machine {
     }
 }
 
-/// What is read at once.
+/// A size-limited page of client state.
 #[derive(Default)]
 struct Page {
     rows: Vec<CarriedRow>,
@@ -225,7 +230,7 @@ struct Page {
 }
 
 impl Page {
-    /// False where there is no room for more.
+    /// Adds a row, or returns `false` if the page is full.
     fn add(&mut self, key: Vec<u8>, value: impl FnOnce() -> Vec<u8>) -> bool {
         if self.bytes >= limits::CARRIED_BYTES {
             return false;

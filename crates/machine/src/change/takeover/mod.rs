@@ -1,8 +1,9 @@
-//! This cluster takes over from another one, with all that its clients have there.
+//! Takeovers, in which this cluster starts to serve another cluster's clients, with all of their state.
 //!
-//! Rows and events have come and are followed by migrations. The other cluster puts up a fence in its own log; what lies before it is brought
-//! here to the last entry, with sessions, consumers and timers. Then that cluster hands over, and this one opens, which no other entry than
-//! one that names the fence can do.
+//! Migrations have already copied the rows and events, and follow the source. The source cluster writes a fence to its
+//! own log. Everything before the fence is then copied to this cluster, together with sessions, consumers and timers.
+//! Finally, the source hands over and this cluster starts to serve. Only an entry that names the fence can cause that
+//! last step.
 
 mod carried;
 mod config;
@@ -23,16 +24,16 @@ use crate::{
 pub use carried::CarriedRow;
 pub use config::ActiveConfig;
 
-/// Plans that this cluster takes over from another one.
+/// The plan for this cluster to take over from another one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanTakeover {
-    /// Where the other cluster's nodes serve HTTP.
+    /// The HTTP addresses of the source cluster's nodes.
     pub from: Vec<String>,
-    /// The other cluster.
+    /// The source cluster's id.
     pub cluster: ClusterId,
-    /// For how many milliseconds that one may stop for it.
+    /// The maximum time, in milliseconds, for which the source may remain fenced.
     pub hold_ms: u64,
-    /// What stays behind, for people.
+    /// Human-readable names of the data that the takeover excludes.
     pub left_behind: Vec<String>,
 }
 record!(PlanTakeover {
@@ -42,26 +43,26 @@ record!(PlanTakeover {
     left_behind
 });
 
-/// A cluster that takes over, and how far it is.
+/// A takeover and its progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Takeover {
-    /// What was planned.
     pub plan: PlanTakeover,
-    /// The other cluster's fence, once that is known here.
+    /// The index of the source's fence, once this cluster knows it.
     pub fence: Option<Index>,
-    /// The last session, consumer or timer that has come.
+    /// The key of the last client state row that was transferred.
     pub last: Bytes,
-    /// Whether all of them have.
+    /// Whether all client state has been transferred.
     pub carried: bool,
-    /// Why it is given up, if it still can be: only the other cluster knows whether it has handed over by now.
+    /// The reason for a pending abort. Only the source knows whether it has already handed over, so the abort may not
+    /// succeed.
     pub giving_up: Option<String>,
-    /// The other cluster has handed over: this one takes what came, and opens.
+    /// Whether the source has handed over. This cluster then activates the staged state and starts to serve.
     pub decided: bool,
-    /// What this cluster has of an earlier time is gone.
+    /// Whether this cluster's own outdated client state has been deleted.
     pub cleared: bool,
-    /// Who served before.
+    /// This cluster's serving state before the takeover.
     pub before: Serving,
-    /// Clusters whose clients that one served.
+    /// The clusters whose clients the source was serving.
     pub predecessors: BTreeSet<ClusterId>,
 }
 record!(Takeover {
@@ -77,56 +78,56 @@ record!(Takeover {
 });
 
 impl Takeover {
-    /// Whether this cluster served before the other one did.
+    /// Returns whether this takeover reverts an earlier one, in which this cluster handed over to the source.
     #[must_use]
     pub fn returns(&self) -> bool {
         matches!(&self.before, Serving::HandedOver { fence, .. } if fence.to == self.plan.cluster)
     }
 }
 
-/// How far it has come.
+/// An entry that records the progress of a takeover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepTakeover {
-    /// The change.
+    /// The takeover.
     pub change: ChangeId,
-    /// What has happened.
     pub step: TakeoverStep,
 }
 record!(StepTakeover { change, step });
 
-/// What happens while a cluster takes over.
+/// A step of a takeover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TakeoverStep {
-    /// The other cluster has stopped.
+    /// The source cluster was fenced.
     Fenced {
-        /// At that entry of its own.
+        /// The index of the fence in the source's log.
         fence: Index,
     },
-    /// Some of its sessions, consumers and timers.
+    /// A page of the source's client state: sessions, consumers, timers and access control.
     Carry {
-        /// Log time there.
+        /// The source's log time.
         time: TimeMs,
-        /// Clusters whose clients it serves.
+        /// The clusters whose clients the source serves.
         predecessors: BTreeSet<ClusterId>,
-        /// The last that had come before them, so that those of an earlier leader do nothing.
+        /// The last key of the previous page. This makes an outdated page from a former leader a no-op.
         after: Bytes,
-        /// In order.
+        /// The rows, in key order.
         rows: Vec<CarriedRow>,
-        /// Nothing comes behind them.
+        /// Whether this is the last page.
         all: bool,
     },
-    /// The other cluster has handed over: this one takes some of what came, and serves once it has all. To be repeated until then.
+    /// The source has handed over. This cluster activates a batch of the staged state, and starts to serve once all of
+    /// it is active. The leader repeats this step until then.
     Open {
-        /// The fence behind which it did.
+        /// The fence after which the source handed over.
         fence: Index,
-        /// Nobody knows whether it has: an operator says that it is lost.
+        /// Whether an operator has declared the source lost, without knowing whether it handed over.
         forced: bool,
     },
-    /// It is given up, if it still can be.
+    /// Aborts the takeover, if that is still possible.
     Fail {
-        /// Why, for people.
+        /// The human-readable reason.
         reason: String,
-        /// The other cluster has said that it serves on.
+        /// Whether the source has confirmed that it lifted the fence and continues to serve.
         lifted: bool,
     },
 }
@@ -138,7 +139,7 @@ variants!(TakeoverStep {
 });
 
 impl Catalog {
-    /// The takeover that is under way.
+    /// Returns the takeover that is in progress, if any.
     #[must_use]
     pub fn takeover(&self) -> Option<(ChangeId, &Takeover)> {
         let under_way = |stage| matches!(stage, Stage::Preparing | Stage::Ready);
@@ -157,14 +158,14 @@ impl Catalog {
         }
     }
 
-    /// Migrations from that cluster that go on.
+    /// Returns the running migrations from `cluster`.
     pub fn migrations_from(&self, cluster: ClusterId) -> impl Iterator<Item = (ChangeId, &Change, &Migration)> {
         self.migrations()
             .filter(move |(.., migration)| migration.plan.cluster == cluster)
     }
 }
 
-/// Plans it, or says why not.
+/// Plans a takeover, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeover) -> Decision {
     if let Err(why) = check(catalog, &plan) {
         return refused("takeover_invalid", why);
@@ -187,7 +188,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeove
     Decision::Planned(lifecycle::begin(catalog, at, Subject::Takeover(takeover), (what, "")))
 }
 
-/// Why it is refused, for people.
+/// Validates a plan. The error is a human-readable reason.
 fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
     let cluster = plan.cluster;
     if cluster == catalog.cluster.id {
@@ -231,7 +232,7 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
     }
 }
 
-/// Takes an operator's step.
+/// Performs a step that an operator requested.
 pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Happened, Decision> {
     let Some((stage, takeover)) = catalog.takeover_mut(id) else {
         return Err(refused("unknown_change", format!("there is no change {id}")));
@@ -271,7 +272,8 @@ pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Ha
     }
 }
 
-/// Another cluster takes over from this one: if this one had taken over from that, it has gone back.
+/// Called when cluster `to` takes over from this one. If this cluster had taken over from `to`, marks that takeover as
+/// reverted.
 pub(crate) fn returned(catalog: &mut Catalog, at: (Index, TimeMs), to: ClusterId) {
     let mut all = catalog.changes.iter().rev();
     let back = all.find_map(|(id, change)| match &change.subject {
@@ -285,7 +287,7 @@ pub(crate) fn returned(catalog: &mut Catalog, at: (Index, TimeMs), to: ClusterId
 }
 
 impl Machine {
-    /// Notes how far it has come, or says why not.
+    /// Records a step of the takeover, or rejects it.
     pub(crate) fn step_takeover(
         &mut self,
         index: Index,
@@ -300,7 +302,7 @@ impl Machine {
         };
         let is_known = |fence| takeover.fence == Some(fence);
         match asked.step {
-            // Somebody else may have taken over from this one meanwhile.
+            // Another cluster may have taken over from this one since the plan was made.
             TakeoverStep::Fenced { fence }
                 if takeover.fence.is_none() && catalog.cluster.service.serving.is_still(&takeover.before) =>
             {
@@ -314,7 +316,8 @@ impl Machine {
                 rows,
                 all,
             } if takeover.fence.is_some() && !takeover.carried && after == takeover.last => {
-                // What is to happen at a time there happens at that time here, whatever the clocks say.
+                // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
+                // the two clusters' clocks.
                 self.advance_time(time);
                 if let Err(why) = self.set_aside(&rows, takeover.returns(), world)? {
                     return Ok(refused("takeover_invalid", why));
@@ -359,7 +362,8 @@ impl Machine {
         catalog.note(id, at, Happened::OtherFenced { fence });
     }
 
-    /// Each entry does some of it, so that nobody waits for long; nothing of it can be taken back.
+    /// Activates one batch of the staged state, so that no entry takes long, and starts serving after the last batch.
+    /// This cannot be undone.
     fn take_and_open(
         &mut self,
         (id, takeover, forced): (ChangeId, &Takeover, bool),
@@ -417,7 +421,7 @@ impl Machine {
     }
 }
 
-/// What it waits for.
+/// Returns the takeover's blockers.
 pub(super) fn report(change: &Change, takeover: &Takeover) -> Report {
     let is_open = matches!(change.stage, Stage::Preparing | Stage::Ready);
     let since = change.history.last().map_or(TimeMs(0), |event| event.time);

@@ -1,4 +1,5 @@
-//! Events of another cluster's streams: each keeps its offset, so what is here must be what was there.
+//! Copies events from another cluster's streams. Every event keeps its offset, so the local stream must be a prefix of
+//! the source stream.
 
 use bytes::Bytes;
 use client::Admin;
@@ -9,7 +10,7 @@ use super::{Job, Reader, bring, said, there};
 use crate::executors::Hands;
 use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
 
-/// Takes the next events of the first stream that has any; says how many.
+/// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
 pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Result<usize, String> {
     let there = there(hands, job.migration, reader).await?;
     let asked = hands.environment.clock.now();
@@ -28,16 +29,16 @@ pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Re
         if is_through {
             note();
         }
-        // Where nothing is new, only whoever waits for it needs to know.
+        // With no new events, an entry is needed only to record the first catch-up or that the fence was reached.
         if is_through && one.reached.is_some() && one.reached >= job.fence {
             continue;
         }
-        // What comes back from where this cluster has handed over is the same stream.
+        // A migration that replicates back from a successor continues the same stream, so it needs no check.
         if one.taken == 0 && job.migration.plan.since.is_none() {
             check(hands, &there, (name, ends), known).await?;
         }
         let (from, events) = match ends.end.0 {
-            // Those between were let go there before they came.
+            // The source trimmed the events in between before they were copied.
             own if own < start => (start, Vec::new()),
             from if is_through => (from, Vec::new()),
             from => (from, read(&there, name, from).await?),
@@ -60,7 +61,7 @@ pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Re
     Ok(0)
 }
 
-/// Events from an offset on.
+/// Reads one batch of events, starting at offset `from`.
 async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ArrivedEvent>, String> {
     let mut reading = there.events(name, from, false);
     let (mut events, mut bytes) = (Vec::new(), 0);
@@ -79,7 +80,7 @@ async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ArrivedEvent>,
     Ok(events)
 }
 
-/// What is here must have come from there: the last event says so.
+/// Verifies that the local stream is a prefix of the source stream, by comparing its last event.
 async fn check(
     hands: &Hands,
     there: &Admin,

@@ -5,18 +5,18 @@ use environment::Moment;
 use machine::{ChangeId, Migration};
 use parking_lot::Mutex;
 
-/// How far the leader is behind other clusters: when it asked them last for what it has read to its end since, by migration and place, with the
-/// streams behind the tables.
+/// The leader's replication lag behind source clusters. For each migration and position (tables first, then streams),
+/// it stores the start time of the last request that was read to its end.
 #[derive(Debug, Default)]
 pub struct Lags(Mutex<BTreeMap<(ChangeId, usize), Moment>>);
 
 impl Lags {
-    /// All that was there at that moment has come.
+    /// Records that all data that existed at the given time has been copied.
     pub(super) fn note(&self, id: ChangeId, place: usize, asked: Moment) {
         self.0.lock().insert((id, place), asked);
     }
 
-    /// By how much a migration is behind; none: that is not known yet.
+    /// Returns the lag of a migration, or `None` if it is not known yet.
     pub fn of(&self, id: ChangeId, migration: &Migration, now: Moment) -> Option<Duration> {
         let asked = self.0.lock();
         let places = 0..migration.plan.tables.len() + migration.plan.streams.len();

@@ -1,5 +1,5 @@
-//! The leader reads the tables and streams of other clusters that come here, and brings them into the log, batch after batch. Where it goes on
-//! stands in the log too, so the next leader neither leaves out nor repeats anything.
+//! Copies tables and streams from other clusters. The leader reads them in batches and writes each batch to the log
+//! with its position, so the next leader resumes without gaps or duplicates.
 
 mod events;
 mod lag;
@@ -24,43 +24,44 @@ use crate::limits::{
     MIGRATION_RETRY_PAUSE,
 };
 
-/// What is being read: tables by their place, and behind them all streams together.
+/// The readers, by migration and table position. The position after the last table is the reader for all streams.
 type Readers = BTreeMap<(ChangeId, usize), Reader>;
 
-/// A table of another cluster that is being read, or its streams.
+/// Read state for one table of the source cluster, or for all of its streams.
 #[derive(Default)]
 struct Reader {
-    /// The other cluster, once it is known to be the one that was planned.
+    /// A client for the source cluster, set once its id has been verified.
     there: Option<Admin>,
-    /// None: it is to be asked again.
+    /// The open feed, or `None` if a new request is needed.
     changes: Option<RowChanges>,
-    /// Behind the last record that was read.
+    /// The cursor after the last record that was read.
     cursor: String,
-    /// What was read while the rows before it went into the log, and behind which cursor it comes.
+    /// A batch that was prefetched while the previous batch was being proposed, with the cursor at which it starts.
     ahead: Option<(String, Result<Batch, String>)>,
-    /// The fence that was known when it was asked: nothing comes behind what it says then.
+    /// The fence that was known when the feed was requested. No writes follow the fence, so the end of that response is
+    /// final.
     fence: Option<Index>,
-    /// When it was asked.
+    /// Time at which the feed was requested.
     asked: Moment,
-    /// When it is worth while to ask again.
+    /// Earliest time of the next read.
     due: Moment,
-    /// Of streams: the place of the one that had something last, so that each has its turn.
+    /// Position of the stream that was read last, for round-robin scheduling.
     turn: usize,
     /// Whether the log may record a problem that a successful read must clear.
     is_troubled: bool,
 }
 
-/// What was read at once.
+/// The rows of one read from the source.
 #[derive(Default)]
 struct Batch {
     rows: Vec<ArrivedRow>,
     next: String,
     reached: Option<Index>,
-    /// All that was there when it was asked has come with it.
+    /// Whether this batch reaches the end of the data that existed when the feed was requested.
     is_last: bool,
 }
 
-/// What is worked on: a migration, and where the other cluster has stopped for good, if it has.
+/// A migration, with the index of the source cluster's fence if it is fenced.
 #[derive(Clone, Copy)]
 struct Job<'m> {
     id: ChangeId,
@@ -76,7 +77,7 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Where the other cluster has stopped, if this one is taking over from it.
+/// Returns the source cluster's fence index, if this cluster is taking over from it.
 fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
     let (_, takeover) = catalog.takeover()?;
     takeover
@@ -84,7 +85,7 @@ fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
         .filter(|_| takeover.plan.cluster == migration.plan.cluster)
 }
 
-/// Takes one batch of each migration; false if there was nothing to take.
+/// Copies one batch for each reader that is due. Returns false if there was nothing to copy.
 async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
     let catalog = hands.published.catalog();
     readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
@@ -102,7 +103,7 @@ async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
             is_troubled: !migration.trouble.is_empty(),
             ..Reader::default()
         };
-        // Each has a place in the log of its own, so they need not wait for each other.
+        // Each reader has its own cursor in the log, so the readers can run concurrently.
         let taking: Vec<(usize, Reader)> = job
             .next(due, now)
             .into_iter()
@@ -124,13 +125,13 @@ async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
     some
 }
 
-/// Notes when it goes on; whether something has come.
+/// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
 async fn note(hands: &Hands, job: Job<'_>, reader: &mut Reader, taken: Result<usize, String>) -> bool {
     let now = hands.environment.clock.now();
     match taken {
         Ok(count) => {
             if std::mem::take(&mut reader.is_troubled) {
-                // It answers again.
+                // The source is responding again, so clear the recorded problem.
                 tell(hands, job, String::new()).await;
             }
             let rate = job.rate();
@@ -152,7 +153,8 @@ async fn note(hands: &Hands, job: Job<'_>, reader: &mut Reader, taken: Result<us
 }
 
 impl Job<'_> {
-    /// What is to be read now: tables by their place, and behind them the streams. All at once where the other cluster waits for them.
+    /// Returns the positions to read now: the tables, followed by the streams. If the source is fenced, returns every
+    /// position that has not reached the fence, regardless of the rate limit.
     fn next(&self, due: impl Fn(usize) -> Moment, now: Moment) -> Vec<usize> {
         let (tables, streams) = (&self.migration.tables, self.migration.tables.len());
         let has_streams = !self.migration.plan.streams.is_empty();
@@ -167,13 +169,13 @@ impl Job<'_> {
         self.next_tables().into_iter().chain(streams).filter(due_now).collect()
     }
 
-    /// Rows a second that each table that is read may bring: together, no more than was asked for.
+    /// Returns the rate limit for each active table, in rows per second. The tables share the configured rate equally.
     fn rate(&self) -> u64 {
         (self.migration.plan.rate / self.next_tables().len().max(1) as u64).max(1)
     }
 
-    /// Tables are copied one after the other, so that what refers to others comes after them. Those that have come are followed meanwhile:
-    /// what changes there would pile up.
+    /// Returns the tables to read. Tables are copied in order, so that a table is copied after the tables that it
+    /// references. Copied tables are followed in the meantime, so that their changes do not accumulate.
     fn next_tables(&self) -> Vec<usize> {
         let tables = &self.migration.tables;
         let has_come = |one: &Arrived| one.reached.is_some();
@@ -187,7 +189,7 @@ impl Job<'_> {
     }
 }
 
-/// Reads the next rows of a table and brings them into the log; says how many records there were.
+/// Reads the next rows of a table and proposes them. Returns the number of records.
 async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) -> Result<usize, String> {
     let migration = job.migration;
     let (spec, one) = (&migration.plan.tables[place], &migration.tables[place]);
@@ -199,7 +201,7 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
         true => ARRIVAL_ROWS_UNSERVED,
         false => ARRIVAL_ROWS,
     };
-    // No more than the pace allows in a second.
+    // Read at most one second's worth of rows.
     let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
     let batch = match reader.ahead.take() {
         Some((after, batch)) if after == one.cursor => batch?,
@@ -242,7 +244,7 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
     Ok(rows.max(1))
 }
 
-/// Brings what was read into the log; false where it is to be read again.
+/// Proposes a batch that was read from the source. Returns false if the batch must be read again.
 async fn bring(hands: &Hands, body: Body) -> bool {
     match hands.cluster.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => {
@@ -252,7 +254,7 @@ async fn bring(hands: &Hands, body: Body) -> bool {
         }
         Ok(_) => true,
         Err(error) => {
-            // It may have been taken all the same: the log says where to go on.
+            // The batch may still have been committed. The position in the log determines where to resume.
             warn!(%error, "could not bring what came from another cluster into the log; whoever leads goes on");
             hands.environment.sleep(EXECUTOR_INTERVAL).await;
             false
@@ -260,7 +262,7 @@ async fn bring(hands: &Hands, body: Body) -> bool {
     }
 }
 
-/// The other cluster, if it is the one that was planned.
+/// Returns a client for the source cluster, after verifying that it has the planned cluster id.
 async fn there(hands: &Hands, migration: &Migration, reader: &mut Reader) -> Result<Admin, String> {
     if let Some(there) = &reader.there {
         return Ok(there.clone());
@@ -279,7 +281,7 @@ async fn there(hands: &Hands, migration: &Migration, reader: &mut Reader) -> Res
     Ok(there)
 }
 
-/// Asks for what comes behind the last row that was taken, and switches the table's feed on for it.
+/// Opens the table's feed after the last copied row. Enables the feed first if no row has been copied yet.
 async fn open(
     hands: &Hands,
     there: &Admin,
@@ -288,9 +290,9 @@ async fn open(
     one: &Arrived,
 ) -> Result<RowChanges, String> {
     let application = &migration.plan.application;
-    // Changes must be kept from before the first row is read.
+    // The source must retain changes from before the first row is read.
     if one.cursor.is_empty() {
-        // This writes to the other cluster, and `there` may have been created long ago.
+        // This writes to the source cluster, and the client may have been created long ago.
         hands.confirm_leadership().await?;
         let switched = there.switch_feed(application, &spec.from, true);
         switched.await.map_err(|error| error.to_string())?;
@@ -313,7 +315,7 @@ async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
             break;
         };
         let Some(record) = changes.next().await.map_err(said)? else {
-            // All that was there when it was asked has come.
+            // All data that existed at the time of the request has been read.
             reader.changes = None;
             batch.is_last = true;
             batch.reached = reader.fence.or(last).or(batch.reached);
@@ -351,7 +353,8 @@ fn said(error: Error) -> String {
     }
 }
 
-/// Notes in the log what keeps it from going on, once.
+/// Records in the log the problem that blocks the migration, unless it is already recorded. An empty string clears the
+/// problem.
 async fn tell(hands: &Hands, job: Job<'_>, why: String) {
     if job.migration.trouble == why {
         return;

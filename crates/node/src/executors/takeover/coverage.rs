@@ -1,4 +1,5 @@
-//! Whether all that another cluster has comes here. What does not would be left behind with its clients.
+//! Checks that the migrations cover all data of the source cluster. Any other data would be left behind when the
+//! clients move.
 
 use client::{Admin, Error};
 use machine::kafka::is_partition;
@@ -7,7 +8,8 @@ use machine::{AUDIT_STREAM, Catalog, ClusterId, TRANSFORM, Takeover, Version};
 use super::manifests;
 use crate::executors::leader::require_current;
 
-/// Why this cluster cannot take over from that one, for people; that it gives no answer is an error.
+/// Returns a message that explains why this cluster cannot take over, if it cannot. Fails if the source does not
+/// respond.
 pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admin) -> Result<Option<String>, Error> {
     let (cluster, left_behind) = (takeover.plan.cluster, &takeover.plan.left_behind);
     let mut missing = Vec::new();
@@ -27,7 +29,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
         else {
             continue;
         };
-        // Those of collections are counted by each cluster for itself.
+        // Each cluster numbers the versions of the built-in `documents` application independently.
         let own = catalog.in_force(name).map(|own| own.manifest.version);
         if name != DOCUMENTS && own.is_some_and(|own| own < Version(version)) {
             return Ok(Some(format!(
@@ -47,7 +49,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
         .streams
         .into_iter()
         .partition(|stream| is_partition(&stream.name));
-    // A cluster without any may be of a release that cannot be asked for them.
+    // Request topics only if partitions exist, because the source may run a release without that API.
     if !partitions.is_empty()
         && let Some(name) = remaining_topic(there, left_behind, current).await?
     {
@@ -56,9 +58,9 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
         )));
     }
     let streams = streams.into_iter();
-    // One that nobody has written to has nothing that could be left behind.
+    // A stream that was never written to has nothing to lose.
     let streams = streams.filter(|stream| stream.end > 0 && !stream.name.ends_with(".changes"));
-    // Who has asked a cluster for something is told there.
+    // The audit stream records requests to one particular cluster, so it stays with the source.
     let streams = streams.filter(|stream| stream.name != AUDIT_STREAM);
     for stream in streams.map(|stream| stream.name) {
         let application = stream.split('.').next().unwrap_or_default().to_owned();
@@ -85,10 +87,10 @@ async fn remaining_topic(there: &Admin, left_behind: &[String], current: u64) ->
     Ok(names.find(|name| !left_behind.contains(name)))
 }
 
-/// The application that has the collections of documents.
+/// Name of the built-in application that stores collections.
 pub(super) const DOCUMENTS: &str = "documents";
 
-/// Whether a table of that cluster is followed here.
+/// Returns whether a migration follows the given table of the source cluster.
 fn comes(catalog: &Catalog, cluster: ClusterId, application: &str, table: &str) -> bool {
     catalog.migrations_from(cluster).any(|(.., migration)| {
         let plan = &migration.plan;

@@ -1,5 +1,6 @@
-//! The leader takes over from another cluster: it has that one stop, brings what is left, has it hand over, and opens. Each step stands in one
-//! of the two logs before the next is taken, so whoever leads goes on from there.
+//! Drives a takeover from another cluster. The leader fences the source, copies the remaining data, requests the
+//! handover, and starts to serve. Each step is recorded in one of the two logs before the next begins, so a new leader
+//! can resume it.
 
 mod coverage;
 mod manifests;
@@ -18,20 +19,20 @@ use tracing::{info, warn};
 use super::Hands;
 use crate::limits::{TAKEOVER_LAG, TAKEOVER_LOOK, TAKEOVER_PAUSE, TAKEOVER_SILENCE_MAX, TAKEOVER_WAIT_MAX};
 
-/// What comes of one look.
+/// The outcome of one attempt to advance a takeover.
 enum Next {
-    /// A step was taken.
+    /// A step was taken, or the takeover is waiting normally.
     Taken,
-    /// The other cluster does not answer, or this one does not.
+    /// The source cluster or this cluster did not respond.
     Silent(String),
 }
 
-/// One takeover, as this leader has seen it so far.
+/// This leader's in-memory state for one takeover.
 struct Talk {
     id: ChangeId,
     begun: Moment,
     silent_since: Option<Moment>,
-    /// When it was last looked whether the other cluster still waits.
+    /// Time of the last check that the source cluster is still fenced.
     looked: Moment,
 }
 
@@ -66,7 +67,8 @@ pub async fn run(hands: Hands) {
     }
 }
 
-/// Asks again soon. One that has not stopped so far is given up after a while: if it has, and nobody heard of it, it goes on by itself.
+/// Pauses before a retry. If no fence is recorded yet, aborts the takeover after `TAKEOVER_SILENCE_MAX`. A source that
+/// was fenced without this cluster's knowledge lifts the fence itself.
 async fn be_patient(hands: &Hands, takeover: &Takeover, talk: &mut Talk, why: String) {
     let now = hands.environment.clock.now();
     if talk.silent_since.is_none() {
@@ -95,7 +97,7 @@ async fn go_on(hands: &Hands, catalog: &Catalog, takeover: &Takeover, talk: &mut
     if let Some(reason) = &takeover.giving_up {
         return match there.hand_over(&asked(HandoverStepName::Lift)).await {
             Ok(_) => fail(hands, id, reason.clone(), true).await,
-            // It has handed over by now: there is no other reason.
+            // The source refuses to lift the fence only if it has already handed over.
             Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => open(hands, id, fence).await,
             Err(error) => Next::Silent(error.to_string()),
         };
@@ -109,7 +111,7 @@ async fn go_on(hands: &Hands, catalog: &Catalog, takeover: &Takeover, talk: &mut
     }
     match there.hand_over(&asked(HandoverStepName::Commit)).await {
         Ok(_) => open(hands, id, fence).await,
-        // The fence was lifted before that.
+        // The source lifted the fence before it received the commit.
         Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => {
             fail(hands, id, problem.detail.clone(), true).await
         }
@@ -129,7 +131,7 @@ fn request(catalog: &Catalog, takeover: &Takeover, id: ChangeId, step: HandoverS
     }
 }
 
-/// Has the other cluster stop once little is left to come from there, so that it stops for a moment only.
+/// Fences the source cluster once the replication lag is small, so that it holds requests only briefly.
 async fn stop_there(hands: &Hands, catalog: &Catalog, (takeover, there): (&Takeover, &Admin), talk: &mut Talk) -> Next {
     let id = talk.id;
     if let Some(body) = feed_that_is_off(catalog, takeover) {
@@ -144,7 +146,7 @@ async fn stop_there(hands: &Hands, catalog: &Catalog, (takeover, there): (&Takeo
     let waited = now - talk.begun;
     let lags = catalog.migrations_from(takeover.plan.cluster);
     let mut lags = lags.map(|(id, _, migration)| hands.lags.of(id, migration, now).unwrap_or(Duration::MAX));
-    // What changes there all the time may never be here at once.
+    // A source with continuous writes may never be fully caught up, so the permitted lag grows over time.
     let allowed = (TAKEOVER_LAG + waited / 10).min(Duration::from_millis(takeover.plan.hold_ms) / 2);
     if lags.any(|lag| lag > allowed) {
         if waited > TAKEOVER_WAIT_MAX {
@@ -164,7 +166,8 @@ async fn stop_there(hands: &Hands, catalog: &Catalog, (takeover, there): (&Takeo
     }
 }
 
-/// A cluster that has refused to stop serves on; of one that gave no answer nobody knows that.
+/// Handles a failed request. If the source refused, it is still serving, so the takeover fails. If it did not respond,
+/// its state is unknown, so the request is retried.
 async fn judge(hands: &Hands, id: ChangeId, error: Error) -> Next {
     match &error {
         Error::Problem(problem) if matches!(problem.code, Code::ChangeRefused | Code::WrongCluster) => {
@@ -174,7 +177,7 @@ async fn judge(hands: &Hands, id: ChangeId, error: Error) -> Next {
     }
 }
 
-/// Waits for the last rows and events, for as long as the other cluster does.
+/// Waits for the last rows and events while the source cluster remains fenced.
 async fn wait_for_rows(hands: &Hands, talk: &mut Talk, there: &Admin) -> Next {
     let (published, seen) = (&hands.published, hands.published.changed.get());
     let changed = published.changed.until(|| published.changed.get() != seen);
@@ -190,7 +193,8 @@ async fn wait_for_rows(hands: &Hands, talk: &mut Talk, there: &Admin) -> Next {
                 "what it had did not all come here in time: see `seachange migrate show`, and give it longer (--hold)";
             fail(hands, talk.id, why.to_owned(), true).await
         }
-        // It stops for nobody any more, and waits to hear that this one has not taken over.
+        // The source is no longer fenced for any cluster, and is waiting for confirmation that this cluster has not
+        // taken over.
         Ok(record) if record.served_by == ServedBy::Undecided && record.other.is_none() => {
             let why = "it has lost entries since it stopped, and goes on from what it holds: take over again";
             fail(hands, talk.id, why.to_owned(), true).await
@@ -200,7 +204,8 @@ async fn wait_for_rows(hands: &Hands, talk: &mut Talk, there: &Admin) -> Next {
     }
 }
 
-/// Brings sessions, consumers and timers. That all have come also says that nothing else is missing: nothing new is made there behind the fence.
+/// Copies the sessions, consumers and timers. Coverage is checked first, and that check is final because nothing new is
+/// created at the source after the fence.
 async fn carry(hands: &Hands, catalog: &Catalog, (id, takeover): (ChangeId, &Takeover), there: &Admin) -> Next {
     match coverage::missing(catalog, takeover, there).await {
         Ok(None) => {}
@@ -247,7 +252,7 @@ async fn open(hands: &Hands, id: ChangeId, fence: Index) -> Next {
     next
 }
 
-/// Gives it up, if it still can be.
+/// Aborts the takeover, if that is still possible.
 async fn fail(hands: &Hands, id: ChangeId, reason: String, lifted: bool) -> Next {
     warn!(change = %id, reason, "taking over is given up");
     note(hands, id, TakeoverStep::Fail { reason, lifted }).await
@@ -259,7 +264,8 @@ async fn note(hands: &Hands, change: ChangeId, step: TakeoverStep) -> Next {
         .propose(Body::StepTakeover(StepTakeover { change, step }))
         .await
     {
-        // What came cannot be taken. Anything else was done by an earlier leader, and the log says how it goes on.
+        // The copied data is invalid. Any other rejection means that an earlier leader already took the step, and the
+        // log determines what follows.
         Ok(Decision::Refused {
             code: "takeover_invalid",
             reason,
@@ -277,7 +283,7 @@ async fn propose(hands: &Hands, body: Body) -> Next {
     }
 }
 
-/// Says where this cluster is to the one that passes requests on, when its members change.
+/// Sends this cluster's addresses to the predecessor that forwards requests to it, whenever the addresses change.
 async fn tell_addresses(hands: &Hands, told: &mut Vec<String>) {
     let catalog = hands.published.catalog();
     let mut last = catalog.changes.iter().rev();
@@ -290,14 +296,15 @@ async fn tell_addresses(hands: &Hands, told: &mut Vec<String>) {
         return;
     };
     if let Ok(there) = hands.other_cluster(&takeover.plan.from).await {
-        // It may be gone, and then needs to know nothing.
+        // Ignore errors, because the predecessor may no longer exist.
         let asked = request(&catalog, takeover, id, HandoverStepName::Fence);
         let _ = there.hand_over(&asked).await;
         *told = now;
     }
 }
 
-/// What is written here once this cluster serves goes back to the other one: that needs the feeds of the tables.
+/// Returns an entry that enables the feed of a migrated table, if one is disabled. The feeds are needed to replicate
+/// writes back to the source after the takeover.
 fn feed_that_is_off(catalog: &Catalog, takeover: &Takeover) -> Option<Body> {
     catalog
         .migrations_from(takeover.plan.cluster)

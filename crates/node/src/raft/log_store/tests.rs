@@ -119,8 +119,8 @@ impl StoreBuilder<Types, LogStore, MemoryMachine, TempDir> for Builder {
     }
 }
 
-/// The state machine that the suite needs beside the log. The node's own cannot run there: it applies asynchronously, and
-/// installs snapshots only at startup.
+/// The state machine that the suite requires in addition to the log. The node's state machine cannot be used, because
+/// it applies asynchronously and installs snapshots only at startup.
 #[derive(Clone, Default)]
 struct MemoryMachine {
     applied: SnapshotMetaOf<Types>,

@@ -1,19 +1,19 @@
-//! The environment's channels under the Raft crate's traits.
+//! Implementations of openraft's channel traits on the environment's channels.
 
 use environment::channel::{Mutex as Held, MutexGuard, mpsc, oneshot};
 use openraft::OptionalSend;
 use openraft::async_runtime::{mpsc as channel, mutex, oneshot as once};
 
-/// Many senders, one receiver, a bounded queue.
+/// A bounded multi-producer, single-consumer channel.
 pub struct Mpsc;
 
-/// Its sender.
+/// The sending half of an [`Mpsc`] channel.
 pub struct Sender<T>(mpsc::Sender<T>);
 
 /// A sender that does not keep the channel open.
 pub struct WeakSender<T>(mpsc::WeakSender<T>);
 
-/// Its receiver.
+/// The receiving half of an [`Mpsc`] channel.
 pub struct Receiver<T>(mpsc::Receiver<T>);
 
 impl<T> Clone for Sender<T> {
@@ -71,10 +71,10 @@ impl<T: OptionalSend> channel::MpscReceiver<T> for Receiver<T> {
     }
 }
 
-/// One message.
+/// A channel for a single message.
 pub struct Oneshot;
 
-/// Its sender.
+/// The sending half of a [`Oneshot`] channel.
 pub struct OnceSender<T>(oneshot::Sender<T>);
 
 impl once::Oneshot for Oneshot {
@@ -94,7 +94,7 @@ impl<T: OptionalSend> once::OneshotSender<T> for OnceSender<T> {
     }
 }
 
-/// A lock that is held while waiting for something else.
+/// An async mutex, which can be held across await points.
 pub struct Mutex<T>(Held<T>);
 
 impl<T: OptionalSend + 'static> mutex::Mutex<T> for Mutex<T> {

@@ -4,8 +4,8 @@ use std::time::Duration;
 use environment::{Moment, with_current};
 use openraft::async_runtime::instant;
 
-/// A moment of the current environment's pace: the Raft crate takes its times when it starts, and all of them become longer
-/// together where the members are far apart.
+/// An instant on the current environment's scaled clock. openraft's timeouts are fixed at startup, and slowing this
+/// clock lengthens all of them when latency is high.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instant(pub Moment);
 

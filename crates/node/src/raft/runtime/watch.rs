@@ -1,4 +1,4 @@
-//! A value that is watched. Those who wait are woken in the order in which they began to.
+//! A watch channel that wakes tasks in the order in which they started to wait.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use openraft::async_runtime::watch::{self, RecvError, SendError};
 use openraft::{OptionalSend, OptionalSync};
 use parking_lot::{RwLock, RwLockReadGuard};
 
-/// The kind of channel.
+/// The marker type for openraft's `Watch` trait.
 pub struct Watch;
 
 struct Shared<T> {
@@ -20,21 +20,21 @@ struct Shared<T> {
 }
 
 struct Versioned<T> {
-    /// Counts the values.
+    /// Incremented on every change of the value.
     version: u64,
     value: T,
 }
 
-/// Changes the value.
+/// The sending half, which updates the value.
 pub struct Sender<T>(Arc<Shared<T>>);
 
-/// Sees the value.
+/// The receiving half, which observes the value.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
 }
 
-/// The value, for a moment: nobody changes it meanwhile.
+/// A read guard for the value, which blocks updates while it is held.
 pub struct Ref<'a, T>(RwLockReadGuard<'a, Versioned<T>>);
 
 impl<T> Deref for Ref<'_, T> {
@@ -139,7 +139,7 @@ impl<T: OptionalSend + OptionalSync> watch::WatchSender<Watch, T> for Sender<T> 
 impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<Watch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            // Asked to be woken before looking, so that no value is missed in between.
+            // Register for notification before checking the version, so that no update is missed.
             let changed = self.shared.changed.notified();
             futures::pin_mut!(changed);
             changed.as_mut().enable();

@@ -1,4 +1,5 @@
-//! A version that was asked for before, by a deployment that runs twice or after a timeout: it is found done, or under way.
+//! Detects that a version is already active or being deployed, as happens when a deployment runs twice or is retried
+//! after a timeout.
 
 use client::Admin;
 use client::wire::{ApplicationInfo, ChangeRecord, CodeSource, VersionInfo};
@@ -6,14 +7,16 @@ use client::wire::{ApplicationInfo, ChangeRecord, CodeSource, VersionInfo};
 use crate::connection::explain;
 use crate::package::{Package, PackagedCode};
 
-/// What has become of a version since it was asked for the first time.
+/// The state of a version that was already submitted.
 pub(super) enum Again {
-    /// It answers; with the change that brought it, if that can still be taken back.
+    /// The version is active. Contains the change that activated it, if that can still be reverted.
     InForce(Option<Box<ChangeRecord>>),
+    /// The change with this id is deploying the version.
     UnderWay(u64),
 }
 
-/// Looks for the very version of a package; none if the cluster does not have it, or has let it go.
+/// Looks for a version that is identical to the package. Returns `None` if the cluster does not have it, or has retired
+/// it.
 pub(super) async fn look(admin: &Admin, app: &ApplicationInfo, package: &Package) -> anyhow::Result<Option<Again>> {
     let version = package.manifest.version;
     let mut versions = app.versions.iter();

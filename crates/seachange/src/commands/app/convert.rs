@@ -1,4 +1,5 @@
-//! `seachange app convert`: how far rows have come into the newest shape, into new tables and into new indexes, and how fast that goes.
+//! `seachange app convert`: shows and controls the progress of converting rows to the newest shape, moving them to new
+//! tables, and building new indexes.
 
 use std::time::Duration;
 
@@ -16,27 +17,26 @@ use crate::output;
 Example:
   seachange app convert ledger --rows-per-second 2000")]
 pub struct ConvertArguments {
-    /// The application
+    /// Name of the application
     pub app: String,
-    /// Stop it until --resume
+    /// Pause the conversion until --resume
     #[arg(long, conflicts_with = "resume")]
     pub pause: bool,
-    /// Let it go on
+    /// Resume a paused conversion
     #[arg(long)]
     pub resume: bool,
-    /// Look at so many rows a second, at most
+    /// Process at most this many rows per second
     #[arg(long, value_name = "N")]
     pub rows_per_second: Option<u64>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl ConvertArguments {
-    /// Steers it where asked to, and shows how far it is.
+    /// Applies any requested pause, resume or rate, and shows the progress.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let asked = ConversionRequest {
@@ -65,7 +65,7 @@ impl ConvertArguments {
                 (Some(_), _) if conversion.paused => "done; paused, the next one will wait for --resume".to_owned(),
                 (Some(_), _) => "done".to_owned(),
                 (None, Some(why)) => why,
-                // The rows at the ends may be those that cannot be read: it is only an estimate.
+                // The estimate is optional, so ignore errors. The first or last row may be unreadable.
                 (None, None) => match self.share(&admin, conversion).await.unwrap_or(None) {
                     Some(share) => describe_share(conversion, share),
                     None => "under way".to_owned(),
@@ -76,11 +76,13 @@ impl ConvertArguments {
         to_come.iter().try_for_each(output::line)
     }
 
-    /// About how much of the table lies behind, by where its key stands between the first and the last.
+    /// Estimates the converted fraction of the table from the position of the current key between the first and last
+    /// keys.
     async fn share(&self, admin: &Admin, conversion: &ConversionRecord) -> anyhow::Result<Option<f64>> {
         let reached = &conversion.reached;
         let first = self.end(admin, conversion, None).await?;
-        // One `fees` behind ten thousand `account-…` would make nothing of all that was done.
+        // Consider only keys with the same prefix. Otherwise, a single key `fees` after ten thousand `account-…` keys
+        // would make the estimate almost zero.
         let bunch =
             numbered_under(reached).filter(|bunch| first.as_ref().is_some_and(|key| key.starts_with(bunch.as_bytes())));
         let last = self.end(admin, conversion, Some(bunch.unwrap_or_default())).await?;
@@ -89,7 +91,7 @@ impl ConvertArguments {
             .map(|(first, last)| between(&first, reached.as_bytes(), &last)))
     }
 
-    /// The first key of the table, or the last of those that begin with this.
+    /// Returns the table's first key or, with `last_of`, its last key with that prefix.
     async fn end(
         &self,
         admin: &Admin,
@@ -107,13 +109,14 @@ impl ConvertArguments {
     }
 }
 
-/// What a key with a number begins with before that.
+/// Returns the part of a key before its first digit, if it has one.
 fn numbered_under(key: &str) -> Option<&str> {
     key.find(|character: char| character.is_ascii_digit())
         .map(|at| &key[..at])
 }
 
-/// Tables whose rows are not brought into the shape that the version in force writes yet, since it can be taken back.
+/// Describes the tables whose conversion to the active version's shape has not started, because the upgrade can still
+/// be reverted.
 fn to_come(app: &ApplicationInfo) -> Vec<String> {
     let manifest = |number: u32| {
         let mut versions = app.versions.iter().map(|version| &version.manifest);
@@ -143,7 +146,7 @@ fn to_come(app: &ApplicationInfo) -> Vec<String> {
         .collect()
 }
 
-/// Why no rows are looked at now, though some are left.
+/// Returns the reason why an unfinished conversion is not running, if any.
 fn waits(app: &ApplicationInfo, conversion: &ConversionRecord) -> Option<String> {
     match (&app.removed, app.reversible) {
         (Some(_), _) => Some(format!("waits, since {} was removed", app.name)),
@@ -152,9 +155,9 @@ fn waits(app: &ApplicationInfo, conversion: &ConversionRecord) -> Option<String>
     }
 }
 
-/// Where a key stands between two others, from 0 to 1, as if all keys between them were as likely.
+/// Returns the position of a key between two others, from 0 to 1, assuming that keys are uniformly distributed.
 fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
-    // Rows at the ends may have come or gone since it was reached.
+    // The first or last row may have been inserted or deleted since the conversion reached `key`.
     if key <= first || key >= last {
         return if key >= last { 1.0 } else { 0.0 };
     }
@@ -163,7 +166,7 @@ fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
         let tail = key.get(alike..).unwrap_or_default();
         tail.get(..CHARACTERS_MAX).unwrap_or(tail)
     });
-    // What stands behind a number or a name, such as the dashes of a UUID, says nothing more.
+    // Ignore everything after the first number or word, such as the part of a UUID from its first dash.
     let words = tails.map(|tail| {
         let end = tail.iter().position(|byte| !byte.is_ascii_alphanumeric());
         &tail[..end.unwrap_or(tail.len())]
@@ -173,7 +176,7 @@ fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
     } else {
         words
     };
-    // Numbers are written in ten characters, and what other bytes lie between them does not count.
+    // Use the smallest alphabet that fits. For example, decimal keys use only ten of the 256 byte values.
     let fits = |alphabet: &&&[u8]| tails.iter().all(|tail| tail.iter().all(|byte| alphabet.contains(byte)));
     let alphabet = ALPHABETS.iter().find(fits);
     let size = alphabet.map_or(256, |alphabet| alphabet.len()) as f64;
@@ -188,9 +191,9 @@ fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
     ((at - from) / (to - from).max(f64::MIN_POSITIVE)).clamp(0.0, 1.0)
 }
 
-/// Characters behind what all keys begin with that say where a key stands.
+/// The number of characters after the common prefix that determine a key's position.
 const CHARACTERS_MAX: usize = 8;
-/// What keys are mostly written in, the smallest first.
+/// Common alphabets for keys, smallest first.
 static ALPHABETS: [&[u8]; 4] = [
     b"0123456789",
     b"0123456789abcdef",
@@ -260,7 +263,7 @@ fn describe(conversion: &ConversionRecord, state: &str) -> String {
     text
 }
 
-/// About how much is done, how many rows there are then, and how long the rest takes if nothing slows it down.
+/// Describes the estimated progress, the total number of rows, and the time remaining at the maximum rate.
 fn describe_share(conversion: &ConversionRecord, share: f64) -> String {
     let percent = format!("estimated {:.0} % by its keys", share * 100.0);
     if conversion.looked == 0 || share < SHARE_MIN {
@@ -275,7 +278,7 @@ fn describe_share(conversion: &ConversionRecord, share: f64) -> String {
     )
 }
 
-/// Of less than this no whole can be made.
+/// The minimum progress from which the total is extrapolated.
 const SHARE_MIN: f64 = 0.01;
 
 #[cfg(test)]

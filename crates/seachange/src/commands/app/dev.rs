@@ -1,4 +1,4 @@
-//! `seachange app dev`: builds an application whenever its sources change, and lets a local node run it at once.
+//! `seachange app dev`: rebuilds an application whenever its sources change, and deploys it to a local node.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -26,43 +26,42 @@ Example:
 Each build takes the place of the one before as the application's next version, for good: the version in the manifest is only where the
 numbers begin. Data stays. It works with nodes on this machine only; a cluster gets its versions by `seachange app upgrade`.")]
 pub struct Arguments {
-    /// Directory that holds manifest.toml and the sources
+    /// Directory that contains manifest.toml and the sources
     #[arg(default_value = ".")]
     pub directory: PathBuf,
-    /// What builds it, run by the shell in that directory [default: cargo, where there is a Cargo.toml]
+    /// Build command, run by the shell in that directory [default: cargo, if there is a Cargo.toml]
     #[arg(long, value_name = "COMMAND")]
     pub build: Option<String>,
-    /// End once it answers
+    /// Exit after the first build is active
     #[arg(long)]
     pub once: bool,
-    /// Where the node is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 const CARGO: &str = "cargo build --release --target wasm32-unknown-unknown";
 
-/// Between two looks at the sources.
+/// The interval at which the sources are polled for changes.
 const LOOK: Duration = Duration::from_millis(300);
 
-/// Directories of which nothing is a source, beside those whose names begin with a dot.
+/// Directories that contain no sources. Names that begin with a dot are ignored too.
 const BUILT: [&str; 2] = ["target", "node_modules"];
 
-/// Before it asks again where no node answered.
+/// The delay before a retry when no node is reachable.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Larger files go by the time at which they were written, and are not read.
+/// The size above which a file is not read, and is compared by its modification time and size instead.
 const READ_BYTES_MAX: u64 = 16 << 20;
 
-/// What there is to build from.
+/// The source files, by path.
 type Sources = BTreeMap<PathBuf, Source>;
 
-/// A file.
+/// The fingerprint of a source file.
 #[derive(Debug, Clone, Copy)]
 struct Source {
-    /// When it was written last, in seconds and nanoseconds, and its size.
+    /// The modification time in seconds and nanoseconds, and the size.
     written: (i64, i64, u64),
-    /// What is in it.
+    /// The digest of the contents.
     content: Digest,
 }
 
@@ -73,10 +72,10 @@ impl PartialEq for Source {
 }
 
 impl Arguments {
-    /// Builds and replaces until it is stopped.
+    /// Builds and deploys in a loop until the process is stopped.
     ///
     /// # Errors
-    /// The node is not on this machine, or with `--once` the build failed.
+    /// Fails if the node is not on this machine. With `--once`, also fails if the build or deployment fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         self.require_local()?;
         let admin = self.cluster.admin(&environment)?;
@@ -91,7 +90,7 @@ impl Arguments {
             if self.once {
                 return done;
             }
-            // What is saved meanwhile is built next.
+            // Remember the state from before the build, so that files saved during the build trigger another one.
             seen = now;
             self.adopt_built(&mut seen);
             let Err(error) = done else {
@@ -113,7 +112,7 @@ impl Arguments {
         }
     }
 
-    /// What the build wrote beside the sources is no reason for another one.
+    /// Marks the build's own outputs in the source directory as seen, so that they do not trigger another build.
     fn adopt_built(&self, seen: &mut Sources) {
         let manifest = std::fs::read_to_string(self.directory.join("manifest.toml"));
         let manifest = manifest.ok().and_then(|text| ExtendedManifest::from_toml(&text).ok());
@@ -147,7 +146,7 @@ impl Arguments {
         }
     }
 
-    /// Builds it, and has it take the place of what `runs`, if it is another than that.
+    /// Builds the application, and deploys it unless it is identical to the package that was deployed last.
     async fn replace(
         &self,
         admin: &Admin,
@@ -189,7 +188,7 @@ impl Arguments {
         }
     }
 
-    /// What builds it, if it has to be built.
+    /// Returns the build command, or `None` if the application needs no build.
     fn command(&self) -> Option<String> {
         let cargo = || self.directory.join("Cargo.toml").is_file().then(|| CARGO.to_owned());
         self.build.clone().or_else(cargo)
@@ -211,7 +210,7 @@ impl Arguments {
     }
 }
 
-/// Brings a change to its end that is in the way of the next one.
+/// Aborts or finalizes an open change, which would block the next one.
 async fn finish(admin: &Admin, change: u64) -> anyhow::Result<()> {
     let record = admin.change(change).await.map_err(explain)?;
     let reason = Some("seachange app dev".to_owned());
@@ -235,12 +234,12 @@ impl Source {
     }
 }
 
-/// Files that were not written since `known` are not read again.
+/// Scans a directory for source files. Files that are unmodified since `known` are not read again.
 fn sources(directory: &Path, known: &Sources) -> Sources {
     let mut found = Sources::new();
     let mut left = vec![directory.to_owned()];
     while let Some(directory) = left.pop() {
-        // One that cannot be read now is looked at again.
+        // A directory that cannot be read is skipped until the next scan.
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let name = name.to_string_lossy();
@@ -288,7 +287,7 @@ mod tests {
         let found: Vec<&PathBuf> = known.keys().collect();
         let expected = ["manifest.toml", "src/lib.rs"].map(|path| directory.path().join(path));
         assert_eq!(found, expected.iter().collect::<Vec<_>>());
-        // Saved without a change, it is the same; with one it is not.
+        // Saving a file without changing it is not a change, but new contents are.
         let path = directory.path().join("src/lib.rs");
         std::fs::remove_file(&path).unwrap();
         write("src/lib.rs");

@@ -1,4 +1,5 @@
-//! What a plan would come to: all of it for `app install|upgrade --dry-run`, and what forbids it for whoever plans.
+//! Checks a plan without applying it. `app install|upgrade --dry-run` prints all results, and a real run stops on the
+//! blocking ones.
 
 use client::Admin;
 use client::wire::{Check, Code, DryRun, Forecast, LinkedVersion, Member, Status, Verdict};
@@ -12,10 +13,11 @@ use crate::output;
 use crate::package::{Package, PackagedCode, PlanOptions};
 use crate::style::{Mark, paint};
 
-/// Asks the cluster, tries the module here and asks each node how it is; prints what came of it.
+/// Runs the cluster's dry run, tests the module locally, checks each node, and prints the results.
 ///
 /// # Errors
-/// There is no answer; or what came of it is not all good, which the exit code then says.
+/// Fails if the cluster does not respond. Warnings and rejections are also returned as errors, with their own exit
+/// codes.
 pub async fn run(
     admin: &Admin,
     package: &Package,
@@ -34,11 +36,11 @@ pub async fn run(
     conclude(&found)
 }
 
-/// Lets nothing be planned that a dry run would call refused: it would stand in the way of every other change of the application.
-/// What only has to be waited for, such as a node that is down, is no reason.
+/// Rejects a plan that a dry run reports as refused, because it would block every other change to the application.
+/// Temporary conditions, such as a node that is down, do not cause a rejection.
 ///
 /// # Errors
-/// There is no answer, or it is refused.
+/// Fails if the cluster does not respond, or if a check refuses the plan.
 pub async fn require(
     admin: &Admin,
     package: &Package,
@@ -69,7 +71,7 @@ pub async fn require(
     .into())
 }
 
-/// What the cluster says of the plan, and what comes of the module when it is tried here.
+/// Returns the cluster's checks of the plan, together with the result of testing the module locally.
 async fn look(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow::Result<DryRun> {
     let mut found = admin
         .dry_run_extended(&package.request(options))
@@ -90,7 +92,7 @@ async fn look(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow
     if let Some(check) = checks.find(|check| check.name == "contract" && check.verdict == Verdict::Pending) {
         check.what =
             "application transform, which runs its programs, is not installed yet: it is before the plan".to_owned();
-        // So no node could try them.
+        // No node could compile the programs, so compile them locally.
         for check in edge::show_programs(transform::compile_beforehand(&package.contract()?)) {
             found.add(check);
         }
@@ -98,8 +100,8 @@ async fn look(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow
     Ok(found)
 }
 
-/// Why there is no answer. Where nobody could say what it would come to, that is no news of the plan, good or bad; and whatever
-/// became of the question, it has changed nothing.
+/// Converts the error of a dry-run request. A dry run changes nothing, so its outcome is never reported as unknown, and
+/// the error does not imply anything about the plan.
 fn untold(error: client::Error) -> Stopped {
     let (code, why) = (error.code(), connection::reason(&error));
     let stopped = explain_plan(error);
@@ -113,7 +115,7 @@ fn untold(error: client::Error) -> Stopped {
     Stopped::new(exit, what, remedy)
 }
 
-/// Compiles and tries the module as each node will.
+/// Compiles and test-runs the module, as each node will.
 fn try_module(module: &[u8]) -> Check {
     let bytes = output::grouped(module.len() as u64);
     let (verdict, what) = match Registry::new(Vec::new()).try_module(module) {
@@ -131,7 +133,8 @@ fn try_module(module: &[u8]) -> Check {
     }
 }
 
-/// A change waits for voters, so it is worth knowing which would let it wait, and which for ever.
+/// Checks each member. A change waits for the voters, so this shows which of them would delay it or block it
+/// indefinitely.
 async fn ask_nodes(admin: &Admin, package: &Package, environment: &Environment) -> anyhow::Result<Vec<Check>> {
     let linked = (package.code == PackagedCode::Native).then(|| LinkedVersion {
         application: package.manifest.application.clone(),
@@ -145,7 +148,7 @@ async fn ask_nodes(admin: &Admin, package: &Package, environment: &Environment) 
     Ok(futures::future::join_all(asked).await)
 }
 
-/// What it means to a plan who answers at a member's address, if anybody does.
+/// Returns the check for one member, given the status that its address returned, if any.
 fn judge(member: &Member, cluster: &Status, status: Option<&Status>, linked: Option<&LinkedVersion>) -> Check {
     let waits = waits_for(member, cluster.level, linked);
     match status {
@@ -155,7 +158,7 @@ fn judge(member: &Member, cluster: &Status, status: Option<&Status>, linked: Opt
     }
 }
 
-/// Somebody else answers at a member's address.
+/// Returns the check for a member at whose address a different node responds.
 fn judge_stranger(member: &Member, other: &Status, waits: &str) -> Check {
     let Member { name, http_address, .. } = member;
     let what = format!(
@@ -165,7 +168,8 @@ fn judge_stranger(member: &Member, other: &Status, waits: &str) -> Check {
     node_check(Verdict::Warning, what)
 }
 
-/// What it means to a change that a member cannot be reached. Whether a binary has a linked version nobody can tell then.
+/// Describes how an unreachable member affects the change. For a native version the change must wait, because the
+/// member's binary cannot be checked.
 fn waits_for(member: &Member, level: u16, linked: Option<&LinkedVersion>) -> &'static str {
     match (member.voter, level, linked) {
         (false, ..) => "it votes on nothing, and nothing waits for it",
@@ -174,7 +178,7 @@ fn waits_for(member: &Member, level: u16, linked: Option<&LinkedVersion>) -> &'s
     }
 }
 
-/// What a member that answers means to a plan; `linked` is the version that its binary must have, if it must.
+/// Returns the check for a member that responds. `linked` is the native version that its binary must contain, if any.
 fn judge_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) -> Check {
     let name = &member.name;
     let missing = linked.filter(|linked| !status.linked.contains(linked));
@@ -358,7 +362,7 @@ mod tests {
             let check = judge(&voter, &cluster, None, linked);
             assert!(check.what.contains(said), "{}", check.what);
         }
-        // Whoever answers at its address must be it.
+        // The node that responds at a member's address must be that member.
         let other = Status {
             node: 3,
             ..cluster.clone()

@@ -1,4 +1,4 @@
-//! `seachange app install` and `app upgrade`: upload, plan, and follow until the version answers.
+//! `seachange app install` and `app upgrade`: upload the module, plan the change, and wait until the version is active.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,16 +23,15 @@ use crate::watch::{Shown, Watch};
 Example:
   seachange app install apps/ledger-1")]
 pub struct InstallArguments {
-    /// Directory that holds manifest.toml and the module it names
+    /// Directory that contains manifest.toml and the module that it names
     pub directory: PathBuf,
-    /// The code is linked into the nodes' binary; the directory holds the manifest only
+    /// Use code that is linked into the nodes' binary; the directory then contains only the manifest
     #[arg(long)]
     pub native: bool,
-    /// Only say what it would come to: what holds, what would happen, what would undo it (exit code 5: warnings, 6: it would be
-    /// refused)
+    /// Show the checks, the steps and how to undo them, without changing anything (exit code 5: warnings, 6: would be
+    /// rejected)
     #[arg(long)]
     pub dry_run: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -43,51 +42,51 @@ pub struct InstallArguments {
 Example:
   seachange app upgrade ledger apps/ledger-2 --rehearse 2s --confirm-within 1h")]
 pub struct UpgradeArguments {
-    /// The application
+    /// Name of the application
     pub app: String,
-    /// Directory that holds the next version's manifest.toml and the module it names
+    /// Directory that contains the next version's manifest.toml and the module that it names
     pub directory: PathBuf,
-    /// The code is linked into the nodes' binary; the directory holds the manifest only
+    /// Use code that is linked into the nodes' binary; the directory then contains only the manifest
     #[arg(long)]
     pub native: bool,
-    /// Give up the way back as soon as the new version answers
+    /// Finalize as soon as the new version is active, so that the upgrade cannot be reverted
     #[arg(long, visible_alias = "no-way-back")]
     pub finalize: bool,
-    /// Take it back by itself unless `change confirm` or `change finalize` comes within that time after the switch: 90s, 10m, 2h
+    /// Revert automatically unless `change confirm` or `change finalize` is run within this time after the switch, such
+    /// as 90s, 10m or 2h
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "finalize")]
     pub confirm_within: Option<Duration>,
-    /// Do not take it back at the first command on which the new version traps and the old one does not
+    /// Do not revert automatically when the new version traps on a command and the old one does not
     #[arg(long, conflicts_with = "finalize")]
     pub stay_on_trap: bool,
-    /// Take it back with one command more than N that the new version refuses and the old one would have applied
+    /// Revert automatically if the new version refuses more than N commands that the old one would have applied
     #[arg(long, value_name = "N", conflicts_with = "finalize")]
     pub refusals_max: Option<u64>,
-    /// Let it drop commands that clients may still send, and say why: they are refused from the switch on
+    /// Allow dropping commands that clients may still send, for the given reason; they are rejected after the switch
     #[arg(long, value_name = "REASON")]
     pub allow_breaking: Option<String>,
-    /// Bring every stored row into the new shape and back first, on nodes that do not lead, and switch only if all come through
+    /// First convert every stored row to the new shape and back on non-leader nodes, and switch only if all rows
+    /// succeed
     #[arg(long)]
     pub verify_data: bool,
-    /// Whether it is rehearsed.
     #[command(flatten)]
     pub rehearsal: RehearsalFlags,
-    /// Give it up once it was rehearsed, and switch nothing (exit code 5: some commands came out otherwise)
+    /// Abort the upgrade after the rehearsal instead of switching (exit code 5: some commands had different results)
     #[arg(long, requires = "rehearse")]
     pub only_rehearse: bool,
-    /// Only say what it would come to: what holds, what would happen, what would undo it (exit code 5: warnings, 6: it would be
-    /// refused)
+    /// Show the checks, the steps and how to undo them, without changing anything (exit code 5: warnings, 6: would be
+    /// rejected)
     #[arg(long)]
     pub dry_run: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl InstallArguments {
-    /// Installs.
+    /// Installs the application.
     ///
     /// # Errors
-    /// The package is wrong, the cluster refused, or gave no answer.
+    /// Fails if the package is invalid, or if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let package = Package::read(&self.directory, self.native)?;
         let admin = self.cluster.admin(&environment)?;
@@ -111,10 +110,10 @@ impl InstallArguments {
 }
 
 impl UpgradeArguments {
-    /// Upgrades.
+    /// Upgrades the application.
     ///
     /// # Errors
-    /// The package is wrong, the cluster refused, or gave no answer.
+    /// Fails if the package is invalid, or if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let package = Package::read(&self.directory, self.native)?;
         if package.manifest.application != self.app {
@@ -158,7 +157,8 @@ impl UpgradeArguments {
     }
 }
 
-/// What was asked for before is not planned again: it is there, or is followed until it is.
+/// Handles a version that was already submitted, without planning it again. If its change is still in progress, waits
+/// for it.
 async fn go_on(
     again: Again,
     admin: &Admin,
@@ -198,7 +198,7 @@ async fn go_on(
     conclude(&change, flags, environment)
 }
 
-/// Why an application that answers is not installed.
+/// Returns the error for installing an application that already has an active version.
 fn installed(in_force: u32, package: &Package, directory: &Path) -> Stopped {
     let (name, version) = (&package.manifest.application, package.manifest.version);
     let what = format!("{name} is installed already, version {in_force}");
@@ -233,7 +233,7 @@ async fn run(
     watch.until(admin, id, |change| is_done(change, options.finalize)).await
 }
 
-/// Whether the new version answers and, if it was to give up the way back, has done so.
+/// Returns whether the new version is active and, if `finalize` is set, the change is finalized.
 fn is_done(change: &ChangeRecord, finalize: bool) -> bool {
     match change.stage {
         Stage::Switched => !finalize,

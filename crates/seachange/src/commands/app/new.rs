@@ -1,4 +1,4 @@
-//! `seachange app new`: the skeleton of an application.
+//! `seachange app new`: creates a new application project.
 
 use std::path::{Path, PathBuf};
 
@@ -15,17 +15,17 @@ use crate::output;
 Example:
   seachange app new counters")]
 pub struct Arguments {
-    /// The application's name; also that of the directory that is made
+    /// Name of the application, and of the directory that is created
     pub name: String,
-    /// Where to make the directory
+    /// Parent directory of the new project
     #[arg(long, default_value = ".", value_name = "DIRECTORY")]
     pub within: PathBuf,
-    /// Directory of the sdk's sources [default: those that this program carries, laid beside the skeleton]
+    /// Directory of the SDK's sources [default: a copy of the bundled sources, written into the project]
     #[arg(long, value_name = "DIRECTORY")]
     pub sdk: Option<PathBuf>,
 }
 
-/// The skeleton's files. Those that would mean something where they lie in this repository have another name there.
+/// The project's files. Templates that Cargo or Git would interpret in this repository are stored under other names.
 const FILES: [(&str, &str); 5] = [
     (
         "Cargo.toml",
@@ -43,14 +43,14 @@ const FILES: [(&str, &str); 5] = [
     ("src/lib.rs", include_str!("../../../templates/application/src/lib.rs")),
 ];
 
-/// Where the sdk's sources are laid in the skeleton.
+/// The project subdirectory to which the SDK's sources are written.
 const SDK_DIRECTORY: &str = "sdk";
 
 impl Arguments {
-    /// Writes the skeleton.
+    /// Creates the project.
     ///
     /// # Errors
-    /// The name is none, or something lies there already.
+    /// Fails if the name is invalid or the directory already exists.
     pub fn run(self) -> anyhow::Result<()> {
         if !is_name(&self.name) {
             let what = format!("an application cannot be named {:?}", self.name);

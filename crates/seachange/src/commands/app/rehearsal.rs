@@ -1,26 +1,26 @@
-//! Flags of a rehearsal: the next version tried on the real commands, before it answers any of them.
+//! Flags for a rehearsal, which runs the next version on live commands before it becomes active.
 
 use client::wire::RehearsalRequest;
 use machine::Expected;
 
-/// How the next version is rehearsed.
+/// The flags that configure a rehearsal.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct RehearsalFlags {
-    /// Rehearse it before the switch, on nodes that do not lead: on so many commands (10000), for so long (10m), or both
-    /// (10000,10m); 1-in-K among them tries one command in K
+    /// Rehearse the new version on non-leader nodes before the switch, for a number of commands (10000), a duration
+    /// (10m), or both (10000,10m); add 1-in-K to sample one command in K
     #[arg(long, value_name = "HOW", value_parser = parse)]
     rehearse: Option<RehearsalRequest>,
     /// An intended difference: reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND or expiry:TABLE,
     /// optionally followed by a JSON pointer (rows:accounts/balance); can be repeated
     #[arg(long, value_name = "WHERE", requires = "rehearse", value_parser = parse_difference)]
     expect_difference: Vec<String>,
-    /// So many commands may come out otherwise beside those, but none on which only the next version fails
+    /// Tolerate up to N commands with unexpected differences, but none on which only the new version fails
     #[arg(long, value_name = "N", requires = "rehearse")]
     differences_max: Option<u64>,
 }
 
 impl RehearsalFlags {
-    /// What they ask for.
+    /// Converts the flags to a request, or returns `None` without `--rehearse`.
     pub fn into_request(self) -> Option<RehearsalRequest> {
         self.rehearse.map(|asked| RehearsalRequest {
             differences_max: self.differences_max,
@@ -30,7 +30,7 @@ impl RehearsalFlags {
     }
 }
 
-/// What names no difference is found out before anybody is asked.
+/// Validates an `--expect-difference` value locally, before any request is sent.
 fn parse_difference(text: &str) -> Result<String, String> {
     text.parse::<Expected>().map(|_| text.to_owned())
 }

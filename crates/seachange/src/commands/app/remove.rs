@@ -1,4 +1,5 @@
-//! `seachange app remove` and `app purge`: an application out of service, and its data gone, or that of one dropped table.
+//! `seachange app remove` and `app purge`: take an application out of service, and delete its data or that of a dropped
+//! table.
 
 use environment::Environment;
 use serde_json::value::to_raw_value;
@@ -13,15 +14,14 @@ use crate::{confirmation, output};
 Example:
   seachange app remove flights --reason 'moved to another cluster'")]
 pub struct RemoveArguments {
-    /// The application
+    /// Name of the application
     pub app: String,
-    /// Why, for whoever asks for it later
+    /// Reason for the removal, which is recorded
     #[arg(long)]
     pub reason: Option<String>,
-    /// Do not ask first, as a terminal is asked
+    /// Do not ask for confirmation on a terminal
     #[arg(long)]
     pub yes: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -33,24 +33,23 @@ Examples:
   seachange app purge flights --for-good
   seachange app purge flights --table delays --for-good")]
 pub struct PurgeArguments {
-    /// The application; it must have been removed, unless --table is given
+    /// Name of the application; it must have been removed, unless --table is given
     pub app: String,
-    /// Delete the rows of this table alone; the version in force must not name it
+    /// Delete only this table's rows; the active version must not declare the table
     #[arg(long, value_name = "TABLE")]
     pub table: Option<String>,
-    /// Confirm that the data may go: nothing brings it back
+    /// Confirm that the data is to be deleted permanently
     #[arg(long)]
     pub for_good: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl RemoveArguments {
-    /// Removes.
+    /// Removes the application.
     ///
     /// # Errors
-    /// The cluster refused, or gave no answer.
+    /// Fails if the user does not confirm, or if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let question = format!(
             "{} will stop serving requests, and its data is kept. Remove it?",
@@ -75,10 +74,10 @@ impl RemoveArguments {
 }
 
 impl PurgeArguments {
-    /// Purges, piece by piece, until nothing is left.
+    /// Deletes the data in batches until none is left.
     ///
     /// # Errors
-    /// It was not confirmed, the cluster refused, or gave no answer.
+    /// Fails without `--for-good`, or if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         if !self.for_good {
             let what = match &self.table {

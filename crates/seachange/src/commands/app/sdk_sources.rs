@@ -1,15 +1,15 @@
-//! The sdk's sources, which travel in this program: `app new` lays them beside the skeleton, so that it builds wherever there
-//! is a Rust toolchain.
+//! The SDK's sources, which are bundled in this binary. `app new` writes them into the new project, so that it builds
+//! with only a Rust toolchain.
 
 use anyhow::Context;
 use toml::{Table, Value};
 
-/// Includes a source of the sdk under its path from there.
+/// Embeds SDK source files, each paired with its path relative to the SDK.
 macro_rules! sources {
     ($($path:literal),* $(,)?) => { [$(($path, include_str!(concat!("../../../../sdk/", $path)))),*] };
 }
 
-/// All but `Cargo.toml`.
+/// All SDK files except `Cargo.toml`.
 const SOURCES: [(&str, &str); 24] = sources![
     "src/application.rs",
     "src/blob.rs",
@@ -37,17 +37,17 @@ const SOURCES: [(&str, &str); 24] = sources![
     "src/unknown.rs",
 ];
 
-/// The sdk's files, by their path in its directory.
+/// Returns the SDK's files, with their paths relative to its directory.
 ///
 /// # Errors
-/// The manifests that were built in cannot be read, which a test would have said.
+/// Fails if the embedded Cargo manifests cannot be parsed, which a test rules out.
 pub fn files() -> anyhow::Result<Vec<(&'static str, String)>> {
     let mut files = vec![("Cargo.toml", manifest()?)];
     files.extend(SOURCES.iter().map(|(path, text)| (*path, (*text).to_owned())));
     Ok(files)
 }
 
-/// The sdk's manifest with what it takes from this project's workspace written out.
+/// Returns the SDK's `Cargo.toml`, with the values that it inherits from the workspace inlined.
 fn manifest() -> anyhow::Result<String> {
     let mut manifest: Table = include_str!("../../../../sdk/Cargo.toml").parse()?;
     let root: Table = include_str!("../../../../../Cargo.toml").parse()?;
@@ -73,7 +73,7 @@ fn manifest() -> anyhow::Result<String> {
     Ok(toml::to_string(&manifest)?)
 }
 
-/// A dependency with features that only this crate asks for.
+/// Adds this crate's own features to a workspace dependency.
 fn with_features(dependency: Value, features: Value) -> Value {
     let mut whole = match dependency {
         Value::Table(table) => table,

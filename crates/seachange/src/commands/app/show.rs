@@ -19,19 +19,18 @@ const VERSIONS_SHOWN: usize = 5;
 Example:
   seachange app show ledger")]
 pub struct ShowArguments {
-    /// The application
+    /// Name of the application
     pub app: String,
     /// Show only this version, even if it is archived
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["usage", "timers"])]
     pub version: Option<u32>,
-    /// Show which commands its clients send, how often and when last, which version of its events consumers get, and
-    /// how many timers are pending for each command
+    /// Show how often and how recently each command was sent, which event version each consumer receives, and how many
+    /// timers are pending for each command
     #[arg(long)]
     pub usage: bool,
-    /// Show the commands that it has given itself for later
+    /// Show the application's pending timers
     #[arg(long, conflicts_with = "usage")]
     pub timers: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -42,7 +41,6 @@ pub struct ShowArguments {
 Example:
   seachange app list")]
 pub struct ListArguments {
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -51,7 +49,7 @@ impl ShowArguments {
     /// Prints the application.
     ///
     /// # Errors
-    /// There is none, or no answer.
+    /// Fails if the application does not exist, or if the cluster does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let app = self.fetch(&admin).await?;
@@ -87,7 +85,7 @@ impl ShowArguments {
         Ok(app)
     }
 
-    /// All of them, page by page.
+    /// Prints all pending timers, one page at a time.
     async fn show_timers(&self, admin: &Admin) -> anyhow::Result<()> {
         let mut parameters = TimersParameters::default();
         loop {
@@ -110,7 +108,7 @@ impl ListArguments {
     /// Prints the applications.
     ///
     /// # Errors
-    /// No answer.
+    /// Fails if the cluster does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let list = admin.apps().await.map_err(explain)?;
@@ -144,7 +142,7 @@ impl ListArguments {
     }
 }
 
-/// What the version in force takes, and how often it is sent; never, where nobody did.
+/// Formats how often and how recently each command was sent, including accepted commands that were never sent.
 fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> String {
     let mut rows = vec![["command", "version", "sent", "last"].map(str::to_owned).to_vec()];
     let mut row = |command: &str, version: u16, taken: &str| {
@@ -167,7 +165,7 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
         }
         shown.insert((command, version));
     }
-    // What earlier versions took.
+    // Add the commands that only earlier versions accepted.
     for used in &usage.commands {
         if !shown.contains(&(used.command.clone(), used.version)) {
             row(&used.command, used.version, ", not taken any more");
@@ -189,14 +187,14 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
     text
 }
 
-/// Each command and version of its payload that the version in force takes, and the version that its code gets: another one
-/// where programs of the manifest lie between.
+/// Returns each command and payload version that the active version accepts, with the payload version that its code
+/// receives after any upcasts.
 fn taken(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
     let mut versions = app.versions.iter();
     let Some(in_force) = versions.find(|version| Some(version.manifest.version) == app.in_force) else {
         return Vec::new();
     };
-    // The cluster has read the same manifest before it showed it.
+    // Parsing should not fail, because the cluster has already parsed this manifest.
     let contract = edge::read_contract(&in_force.manifest)
         .ok()
         .flatten()

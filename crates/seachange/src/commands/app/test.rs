@@ -1,4 +1,4 @@
-//! `seachange app test`: a version of an application against a recording of what another one answered.
+//! `seachange app test`: runs a version of an application against a recording of another version's results.
 
 use std::path::PathBuf;
 
@@ -20,23 +20,23 @@ Example:
 Make a recording with: seachange replay --data ./copy --from-index 100 --to-index 900 --record ./monday.recording
 Exit code 1 says that something differs.")]
 pub struct TestArguments {
-    /// Directory that holds the version's manifest.toml and the module it names
+    /// Directory that contains the version's manifest.toml and the module that it names
     pub directory: PathBuf,
-    /// The recording
+    /// Recording file, created by `seachange replay --record`
     pub recording: PathBuf,
-    /// Print at most so many differences of one kind
+    /// Print at most N differences of each kind
     #[arg(long, default_value_t = 20, value_name = "N")]
     pub limit: u32,
-    /// Print JSON, one object a line
+    /// Print JSON, one object per line
     #[arg(long)]
     pub json: bool,
 }
 
 impl TestArguments {
-    /// Runs the recorded commands under the version and compares answers, events, and the tables at the end.
+    /// Runs the recorded commands with the version, and compares the replies, the events and the final tables.
     ///
     /// # Errors
-    /// Something differs; or the recording or the package cannot be used.
+    /// Fails if there are differences, or if the recording or the package is unusable.
     pub fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let candidate = Package::read(&self.directory, false)?.into_candidate()?;
         let recording = Recording::read(&*environment.disk, &self.recording).map_err(|error| explain(&error))?;

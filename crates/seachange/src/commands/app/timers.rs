@@ -29,9 +29,8 @@ pub enum Command {
 /// Arguments of `app timers failed`.
 #[derive(Debug, clap::Args)]
 pub struct ListArguments {
-    /// The application
+    /// Name of the application
     pub app: String,
-    /// The cluster's addresses and the output format.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -39,7 +38,7 @@ pub struct ListArguments {
 /// Arguments of `app timers retry` and `app timers cancel`.
 #[derive(Debug, clap::Args)]
 pub struct Selection {
-    /// The application
+    /// Name of the application
     pub app: String,
     /// The key of the failed timer
     #[arg(required_unless_present = "all", conflicts_with = "all")]
@@ -47,7 +46,6 @@ pub struct Selection {
     /// Select all failed timers of the application
     #[arg(long)]
     pub all: bool,
-    /// The cluster's addresses and the output format.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -56,7 +54,7 @@ impl Command {
     /// Runs the subcommand.
     ///
     /// # Errors
-    /// The cluster rejected the request or did not respond.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Failed(arguments) => arguments.run(&environment).await,
@@ -138,7 +136,7 @@ impl Selection {
                 let keys = TimerKeys::new(page.rows.iter().map(|row| &row.key));
                 match self.send(admin, action, &keys).await {
                     Ok(()) => count += page.rows.len(),
-                    // They have succeeded or been replaced since they were listed.
+                    // These timers have succeeded or been replaced since they were listed.
                     Err(error) if error.code() == Code::NotFound => {}
                     Err(error) => return Err(error),
                 }

@@ -1,4 +1,4 @@
-//! `seachange app upgrade --only-rehearse`: a version is tried on the commands of clients, and never answers them.
+//! `seachange app upgrade --only-rehearse`: rehearses a version on live commands without ever activating it.
 
 use client::Admin;
 use client::wire::{ChangeRecord, RehearsalRequest};
@@ -13,10 +13,10 @@ use crate::output;
 use crate::package::{Package, PlanOptions};
 use crate::watch::{Shown, Watch};
 
-/// Rehearses a version as was asked, says what came of it, and gives the version up.
+/// Rehearses a version, prints the results, and aborts the upgrade.
 ///
 /// # Errors
-/// The cluster refused, or gave no answer; or some commands came out otherwise.
+/// Fails if the cluster rejects the request or does not respond, or if some commands had different results.
 pub(super) async fn run(
     admin: &Admin,
     package: &Package,

@@ -1,14 +1,14 @@
-//! What a plan means for the failures that the cluster survives.
+//! Shows how a membership plan affects the cluster's fault tolerance.
 
 use client::wire::{MembersOutlook, MembersStep};
 
 use crate::exit::{Exit, Stopped};
 use crate::output;
 
-/// Shows it; a plan that would be refused ends as one that is.
+/// Prints the fault tolerance at each step of a plan.
 ///
 /// # Errors
-/// The plan would be refused.
+/// Fails if the plan would be rejected, with the exit code of a rejected plan.
 pub fn show(outlook: &MembersOutlook, json: bool) -> anyhow::Result<()> {
     match json {
         true => output::json(outlook)?,

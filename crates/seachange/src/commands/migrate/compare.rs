@@ -1,4 +1,5 @@
-//! `seachange migrate compare`: what ranges of rows add up to in both clusters, and the rows of those ranges where that is not the same.
+//! `seachange migrate compare`: compares the digests of key ranges in both clusters, and then the rows of the ranges
+//! that differ.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,28 +17,29 @@ use crate::connection::{ClusterFlags, explain};
 use crate::exit::Stopped;
 use crate::output;
 
-/// Rows that are looked at again, at most: what has just changed there may be on its way.
+/// The maximum number of differing rows that are rechecked. A row that just changed in the source may still be in
+/// transit.
 const DIFFERENT_MAX: usize = 1000;
-/// How often, and after which pause each.
+/// The number of rechecks.
 const LOOKS: usize = 10;
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
-/// Rows that one request gives.
+/// The number of rows per request.
 const PAGE_ROWS: usize = 1000;
 
-/// A table in one of the clusters, read in order of key.
+/// A reader of a table in one of the clusters, in key order.
 struct Side<'a> {
     admin: &'a Admin,
     application: &'a str,
     table: &'a str,
     page: VecDeque<Row>,
-    /// None: it was not begun. Some(None): there is no more.
+    /// The cursor of the next page. `None` means that reading has not started, and `Some(None)` that it has finished.
     next: Option<Option<String>>,
-    /// The last key of the range, as a cursor; none: the range has no end.
+    /// The cursor of the range's last key, or `None` if the range is unbounded.
     until: Option<String>,
 }
 
 impl Side<'_> {
-    /// The key that comes next.
+    /// Returns the next row without consuming it.
     async fn peek(&mut self) -> anyhow::Result<Option<&Row>> {
         while self.page.is_empty() && self.next != Some(None) {
             let parameters = RowsParameters {
@@ -60,7 +62,7 @@ impl Side<'_> {
         Ok(self.page.front())
     }
 
-    /// What the rows of the range add up to, and how many they are.
+    /// Returns the number of rows in the range, and their digest.
     async fn sum(&self) -> anyhow::Result<(u64, u128)> {
         let mut parameters = RangeParameters {
             cursor: self.next.clone().flatten(),
@@ -145,7 +147,8 @@ pub(super) async fn run(
     }
 }
 
-/// Goes through both tables range by range. Only those are read that do not add up to the same.
+/// Compares both tables range by range, and reads rows only if the digests differ. Returns the number of rows, and the
+/// keys that may differ.
 async fn ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Result<(u64, Vec<Bytes>)> {
     let (mut rows, mut suspects, mut from) = (0, Vec::new(), None);
     loop {
@@ -173,19 +176,19 @@ async fn ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Resul
     }
 }
 
-/// What a range adds up to.
+/// Parses a range's digest.
 fn number(range: &RangeDigest) -> anyhow::Result<u128> {
     u128::from_str_radix(&range.digest, 16).with_context(|| format!("a cluster gave {:?} for a digest", range.digest))
 }
 
-/// The key in a cursor.
+/// Decodes the key from a cursor.
 fn key_of(cursor: &str) -> Option<Vec<u8>> {
     let digits = cursor.strip_prefix('f')?.as_bytes();
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
     digits.chunks(2).map(byte).collect()
 }
 
-/// Rows of a range that differ as they are read; gives how many it has in all.
+/// Adds the keys of a range's differing rows to `suspects`, and returns the range's number of rows.
 async fn read_suspects(ours: &mut Side<'_>, theirs: &mut Side<'_>, suspects: &mut Vec<Bytes>) -> anyhow::Result<u64> {
     let mut rows = 0;
     loop {
@@ -214,7 +217,7 @@ async fn read_suspects(ours: &mut Side<'_>, theirs: &mut Side<'_>, suspects: &mu
     }
 }
 
-/// Those that still differ once what was on its way has come.
+/// Rechecks the suspects while pending changes arrive, and returns the keys that still differ.
 async fn settle(
     ours: &Side<'_>,
     theirs: &Side<'_>,
@@ -224,7 +227,8 @@ async fn settle(
     for _ in 0..LOOKS {
         let mut left = Vec::new();
         for key in suspects {
-            // What changes there meanwhile comes here later: a row is alike if it was so at some moment.
+            // Source changes reach the target later, so a row matches if it equals the source's value before or after
+            // the read.
             let before = theirs.document(&key).await?;
             let our = ours.document(&key).await?;
             if our != before && our != theirs.document(&key).await? {

@@ -1,4 +1,4 @@
-//! `seachange migrate start --estimate`: how many rows would come.
+//! `seachange migrate start --estimate`: counts the rows that would be copied.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use super::StartArguments;
 use crate::connection::explain;
 use crate::output;
 
-/// What would come.
+/// The estimated size of a migration.
 #[derive(Debug, Serialize)]
 struct Estimate {
-    /// Rows, by table there.
+    /// The number of rows in each source table.
     tables: BTreeMap<String, u64>,
     rows: u64,
-    /// How long they take at least, at the pace that was asked for.
+    /// The minimum duration at the requested rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     seconds: Option<u64>,
 }
 
-/// Counts the rows in the other cluster, and does nothing else.
+/// Counts the rows in the source cluster, without changing anything.
 pub(super) async fn run(there: &Admin, arguments: &StartArguments) -> anyhow::Result<()> {
     let application = &arguments.app;
     let names: Vec<String> = match arguments.tables.is_empty() {
@@ -52,7 +52,7 @@ pub(super) async fn run(there: &Admin, arguments: &StartArguments) -> anyhow::Re
     ))
 }
 
-/// The name there of what `--table` names.
+/// Returns the source table's name from a `--table` value.
 fn there_of(table: &str) -> &str {
     table.split_once('=').map_or(table, |(from, _)| from)
 }

@@ -1,4 +1,5 @@
-//! Keys of etcd as rows, over its JSON gateway: all with a prefix as of one revision, and then each change of them.
+//! Reads etcd keys as rows through etcd's JSON gateway: first all keys with a prefix at one revision, then every later
+//! change.
 
 use client::wire::{MigrationRow, from_base64, to_base64};
 use client::{Error, Http, HttpRequest, Options, Repeat};
@@ -11,23 +12,23 @@ use crate::connection::explain;
 use crate::exit::Stopped;
 use crate::output;
 
-/// What gRPC says of a server that is going or gone: its status codes CANCELLED and UNAVAILABLE.
+/// The gRPC status codes CANCELLED and UNAVAILABLE, which indicate that the server is shutting down or unreachable.
 const GOING: [u32; 2] = [1, 14];
-/// Keys that one request gives.
+/// The number of keys per request.
 const PAGE_KEYS: usize = 1000;
 
-/// Where keys come from.
+/// A reader of the keys with one prefix in etcd.
 pub(super) struct Etcd {
     http: Http,
     address: String,
     prefix: String,
-    /// The key that comes next.
+    /// The first key of the next page.
     next: Vec<u8>,
-    /// That of the first answer, for all others.
+    /// The revision of the first response, at which all later pages are read. It advances as changes are imported.
     revision: Option<i64>,
 }
 
-/// Changes as they come.
+/// An open watch on the keys.
 pub(super) struct Changes {
     lines: client::Lines,
     prefix: String,
@@ -45,7 +46,7 @@ impl Etcd {
         })
     }
 
-    /// The next rows, without the prefix in their keys; none: there are no more.
+    /// Returns the next page of rows, with the prefix removed from their keys. An empty page marks the end.
     pub async fn page(&mut self) -> anyhow::Result<Vec<MigrationRow>> {
         let asked = json!({
             "key": to_base64(&self.next), "range_end": to_base64(&range_end(self.prefix.as_bytes())), "limit": PAGE_KEYS,
@@ -59,7 +60,7 @@ impl Etcd {
             .json()
             .map_err(explain)?;
         let is_first = self.revision.is_none();
-        // Later answers are as of the same one, and name the newest all the same.
+        // Keep the first revision. Later pages are read at it, but their headers report the newest revision.
         self.revision.get_or_insert(number(&page.header.revision)?);
         let Some(last) = page.kvs.last() else {
             if is_first {
@@ -74,7 +75,7 @@ impl Etcd {
         rows.collect()
     }
 
-    /// What changes behind the rows that came, and behind changes that came since.
+    /// Starts watching for changes after the last imported revision.
     pub async fn changes(&self) -> anyhow::Result<Changes> {
         let create = json!({
             "key": to_base64(&first_key(&self.prefix)), "range_end": to_base64(&range_end(self.prefix.as_bytes())),
@@ -86,7 +87,7 @@ impl Etcd {
         Ok(Changes { lines, prefix })
     }
 
-    /// Those up to that revision have been taken.
+    /// Records that all changes up to `revision` have been imported.
     pub fn taken(&mut self, revision: Option<i64>) {
         self.revision = self.revision.max(revision);
     }
@@ -105,7 +106,7 @@ fn explain_read(error: Error) -> Stopped {
 }
 
 impl Changes {
-    /// The next changes; none: the connection has ended. May be dropped while it waits.
+    /// Returns the next changes, or `None` if the connection has closed. The future is cancel-safe.
     pub async fn next(&mut self) -> anyhow::Result<Option<Changed>> {
         match self.lines.next().await {
             Ok(Some(line)) => read_changes(&line, &self.prefix),
@@ -115,15 +116,15 @@ impl Changes {
     }
 }
 
-/// Keys that have changed.
+/// A batch of changed keys.
 #[derive(Debug)]
 pub(super) struct Changed {
     pub rows: Vec<MigrationRow>,
-    /// The revision up to which all changes have come with them.
+    /// The revision up to which all changes have been received, including this batch.
     pub revision: Option<i64>,
 }
 
-/// None: etcd is about to stop.
+/// Parses one line of a watch response. Returns `None` if etcd is shutting down.
 fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
     let result = match read(line)? {
         Watched::Result(result) => result,
@@ -140,7 +141,8 @@ fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
         );
         return Err(Stopped::failed(what, "Start again: keys that have come are written as before.").into());
     }
-    // The header names the newest revision, also where changes before it are still to come.
+    // Use the last event's revision, because the header has the newest revision even if earlier changes are still to
+    // come.
     let last = result.events.last().filter(|_| !result.fragment);
     let revision = last.map(|event| number(&event.kv.mod_revision)).transpose()?;
     let rows = result.events.into_iter();
@@ -149,12 +151,12 @@ fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
     Ok(Some(Changed { rows, revision }))
 }
 
-/// A key and its value, or that it is gone.
+/// Converts a key-value pair to a row. A deleted key becomes a row without a document.
 fn row(pair: Pair, prefix: &str, is_gone: bool) -> anyhow::Result<MigrationRow> {
     let key = text(&pair.key)?;
     let key = key.strip_prefix(prefix).unwrap_or(&key).to_owned();
     let value = text(&pair.value)?;
-    // What is no JSON is a text.
+    // A value that is not valid JSON becomes a JSON string.
     let document = match json::parse(&value) {
         Ok(_) => value,
         Err(_) => Value::String(value).to_string(),
@@ -163,7 +165,7 @@ fn row(pair: Pair, prefix: &str, is_gone: bool) -> anyhow::Result<MigrationRow> 
     Ok(MigrationRow { key, document })
 }
 
-/// An answer of etcd's gateway.
+/// A range response of etcd's gateway.
 #[derive(Deserialize)]
 struct Page {
     header: Header,
@@ -173,7 +175,7 @@ struct Page {
 
 #[derive(Deserialize)]
 struct Header {
-    /// A number, as text.
+    /// A decimal number, encoded as a string.
     revision: String,
 }
 
@@ -182,7 +184,7 @@ struct Pair {
     key: String,
     #[serde(default)]
     value: String,
-    /// Its last change.
+    /// The revision of the key's last change.
     #[serde(default)]
     mod_revision: String,
 }
@@ -206,7 +208,7 @@ struct Failure {
 struct WatchedKeys {
     #[serde(default)]
     canceled: bool,
-    /// More of the same change comes with the next line.
+    /// Whether the next line continues the same response.
     #[serde(default)]
     fragment: bool,
     #[serde(default)]
@@ -217,7 +219,7 @@ struct WatchedKeys {
 
 #[derive(Deserialize)]
 struct Event {
-    /// Left out where a key was written.
+    /// Absent if the key was written.
     #[serde(rename = "type")]
     kind: Option<String>,
     kv: Pair,
@@ -243,7 +245,7 @@ fn number(text: &str) -> anyhow::Result<i64> {
         .map_err(|_| anyhow::anyhow!("etcd gives {text:?} for a revision"))
 }
 
-/// The first key that begins with the prefix; a zero stands for the first of all.
+/// Returns the first key with the prefix. In etcd, a zero byte means the start of the key space.
 fn first_key(prefix: &str) -> Vec<u8> {
     match prefix {
         "" => vec![0],
@@ -251,7 +253,7 @@ fn first_key(prefix: &str) -> Vec<u8> {
     }
 }
 
-/// The first key behind all that begin with the prefix; a zero stands for none.
+/// Returns the first key after all keys with the prefix. In etcd, a zero byte means no upper bound.
 fn range_end(prefix: &[u8]) -> Vec<u8> {
     let Some(last) = prefix.iter().rposition(|byte| *byte < u8::MAX) else {
         return vec![0];
@@ -294,7 +296,7 @@ mod tests {
 
     #[test]
     fn a_change_is_a_row_or_that_it_is_gone() {
-        // As etcd 3.4 writes it.
+        // The format of etcd 3.4.
         let line = br#"{"result":{"header":{"cluster_id":"1","revision":"9"},"events":[
             {"kv":{"key":"Yi9h","create_revision":"6","mod_revision":"6","version":"1","value":"eyJuIjoxfQ=="}},
             {"type":"DELETE","kv":{"key":"Yi9i","mod_revision":"7"}}]}}"#;

@@ -1,4 +1,4 @@
-//! `seachange migrate export`: rows as lines of JSON, for whatever reads those.
+//! `seachange migrate export`: writes rows as newline-delimited JSON.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::connection::{ClusterFlags, explain};
 use crate::output;
 
-/// Rows that one request gives.
+/// The number of rows per request.
 const PAGE_ROWS: usize = 1000;
 
 /// Flags of `migrate export`.
@@ -23,16 +23,15 @@ Examples:
 
 Each line has the table, the key and the document. `seachange migrate start --from ledger.ndjson` reads it.")]
 pub struct ExportArguments {
-    /// The application
+    /// Name of the application
     #[arg(long)]
     pub app: String,
-    /// A table; may be given again [default: all]
+    /// Table to export; can be repeated [default: all]
     #[arg(long = "table", value_name = "TABLE")]
     pub tables: Vec<String>,
-    /// The file to write [default: standard output]
+    /// Output file [default: standard output]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -45,10 +44,10 @@ struct Line<'l> {
 }
 
 impl ExportArguments {
-    /// Runs it.
+    /// Exports the rows.
     ///
     /// # Errors
-    /// The cluster gave no answer, or the file cannot be written.
+    /// Fails if the cluster does not respond, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let mut tables = self.tables.clone();

@@ -1,4 +1,4 @@
-//! Rows that come from a file, or from etcd: read here, and sent to the cluster batch by batch.
+//! Reads rows from a file or from etcd, and uploads them to the cluster in batches.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,21 +20,22 @@ use crate::interrupt::Interrupts;
 use crate::output::{self, Progress};
 use crate::payloads::{Expected, Payloads};
 
-/// Rows that go to the cluster at once, and bytes of them, before the last one.
+/// The maximum number of rows in a batch.
 const BATCH_ROWS: usize = 1000;
+/// The size at which a batch is sent. Its last row may take it above this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// How often rows are sent again of which nobody knows whether they were taken.
+/// The maximum number of retries of a batch whose outcome is unknown.
 const SENDS_MAX: u32 = 5;
-/// What an address of etcd begins with.
+/// The prefix of an etcd address.
 const ETCD: &str = "etcd://";
 
-/// What is read.
+/// A source of rows other than a cluster.
 pub(super) enum Source {
     File(String),
     Etcd { address: String, prefix: String },
 }
 
-/// A row with the table that it says it is of.
+/// A row, with the table that its input line names, if any.
 struct Found {
     table: Option<String>,
     row: MigrationRow,
@@ -45,12 +46,12 @@ struct Found {
 struct Exported {
     table: Option<String>,
     key: String,
-    /// As it was written.
+    /// The document's original JSON text.
     document: Option<Box<RawValue>>,
 }
 
 impl Source {
-    /// What `--from` names, if that is no cluster.
+    /// Parses `--from`. Returns `None` if it refers to a cluster.
     pub fn of(from: &[String]) -> Option<Source> {
         let [one] = from else {
             return None;
@@ -60,7 +61,7 @@ impl Source {
             let (address, prefix) = (address.to_owned(), prefix.to_owned());
             return Some(Source::Etcd { address, prefix });
         }
-        // As an address comes out of a browser.
+        // A URL, such as one copied from a browser, is a cluster address and not a path.
         let is_address = one.starts_with("http://") || one.starts_with("https://");
         let is_file = one == "-" || !is_address && one.contains('/') || Path::new(one).exists();
         is_file.then(|| Source::File(one.clone()))
@@ -85,7 +86,7 @@ fn check_flags(source: &Source, arguments: &StartArguments) -> anyhow::Result<()
     Ok(())
 }
 
-/// Sends all rows.
+/// Uploads all rows of the source.
 pub(super) async fn run(
     source: Source,
     arguments: &StartArguments,
@@ -140,7 +141,7 @@ pub(super) async fn run(
     };
     sending.progress.clear();
     if let Err(error) = ended {
-        // What has come stays, and is written again in the same way.
+        // The imported rows are kept, and a repeated import writes them again with the same result.
         admin.abort(id, None).await.map_err(explain)?;
         return Err(error);
     }
@@ -150,9 +151,9 @@ pub(super) async fn run(
 struct Sending<'a> {
     admin: &'a Admin,
     id: u64,
-    /// The application takes each row by a command.
+    /// Whether each row is imported with a command of the application.
     sends_commands: bool,
-    /// The table of rows that name none.
+    /// The table given by `--table`, which takes precedence over the table that a row names.
     default: Option<String>,
     known: BTreeSet<String>,
     batch: MigrationRows,
@@ -200,7 +201,8 @@ impl Sending<'_> {
         }
     }
 
-    /// Rows that may have been taken are sent again: written twice, they are the same. Commands may not be.
+    /// Sends a batch, and retries if its outcome is unknown. Writing rows is idempotent, but commands may not be, so
+    /// they are not retried.
     async fn taken(&self, rows: &MigrationRows) -> anyhow::Result<MigrationRowsTaken> {
         let mut tries = 0;
         loop {
@@ -211,7 +213,7 @@ impl Sending<'_> {
         }
     }
 
-    /// Nothing comes any more, into any table.
+    /// Sends the remaining rows, and marks every table as complete.
     async fn end(&mut self) -> anyhow::Result<()> {
         self.send(false).await?;
         for table in std::mem::take(&mut self.known) {
@@ -247,7 +249,7 @@ impl Sending<'_> {
         Ok(())
     }
 
-    /// All keys with a prefix; and then, if they are followed, what changes until somebody stops it.
+    /// Imports all keys with the prefix. With `follow`, then imports their changes until the process is interrupted.
     async fn etcd(&mut self, mut etcd: Etcd, follow: bool, environment: &Environment) -> anyhow::Result<()> {
         loop {
             let page = etcd.page().await?;
@@ -269,7 +271,8 @@ impl Sending<'_> {
         Ok(())
     }
 
-    /// What was taken is sent before the next is waited for, so nothing is lost where somebody stops it.
+    /// Imports changes until the process is interrupted. Each batch is sent before the next is awaited, so an
+    /// interruption loses nothing.
     async fn follow(&mut self, etcd: &mut Etcd, environment: &Environment) -> anyhow::Result<()> {
         let mut stop = Interrupts::listen()?;
         loop {
@@ -280,7 +283,7 @@ impl Sending<'_> {
                     next = changes.next().fuse() => next,
                 };
                 let Some(Changed { rows, revision }) = next? else {
-                    // Asked again, it says what is wrong, if anything still is.
+                    // Reconnect. A persistent problem is reported by the next attempt.
                     break;
                 };
                 for row in rows {
@@ -294,7 +297,7 @@ impl Sending<'_> {
     }
 }
 
-/// The row that a line of a file is.
+/// Parses one line of a file as a row.
 fn read(content: &[u8], key: Option<&str>) -> Result<Found, String> {
     let Some(name) = key else {
         let line: Exported = serde_json::from_slice(content).map_err(|error| error.to_string())?;

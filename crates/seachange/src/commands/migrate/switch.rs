@@ -1,4 +1,4 @@
-//! `seachange migrate switch` and its way back: another cluster serves the clients.
+//! `seachange migrate switch`, `revert`, `finalize` and `reopen`: move the clients from one cluster to another.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::exit::Stopped;
 use crate::output::{self, Progress};
 use crate::quantity::seconds_within;
 
-/// How long it may take after a switch until rows come back.
+/// The maximum wait for reverse replication to catch up before switching back.
 const WAY_BACK_MAX: Duration = Duration::from_secs(5);
-/// For how long nothing may be heard until that is said.
+/// The time without a response or progress after which the command reports a problem.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Flags of `migrate switch`.
@@ -30,27 +30,26 @@ Examples:
 --at names the cluster that takes over. All tables and streams of the other one come there already: `seachange migrate start --follow`.
 The other cluster stops for a moment, and passes requests on from then on. `seachange migrate revert` leads back.")]
 pub struct SwitchArguments {
-    /// Where nodes of the cluster serve HTTP that serves now
+    /// HTTP addresses of nodes of the cluster that currently serves
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
     pub from: Vec<String>,
-    /// How it is done.
     #[command(flatten)]
     pub how: How,
-    /// Serve, though the other cluster was lost while it handed over: if it still runs somewhere, both take writes
+    /// Start serving although the other cluster was lost during the handover; if it still runs somewhere, both clusters
+    /// accept writes
     #[arg(long)]
     pub force: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// How a cluster takes over.
+/// The flags that configure a takeover.
 #[derive(Debug, clap::Args)]
 pub struct How {
-    /// For how long the other cluster may stop: it serves on by itself where this takes longer
+    /// Maximum time for which the other cluster holds requests; it resumes serving if the takeover takes longer
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
-    /// A table or stream there that is given up, or an application with all of them; may be given again
+    /// Table, stream or whole application of the other cluster to exclude from the takeover; can be repeated
     #[arg(long = "leave", value_name = "APP[.NAME]")]
     pub leave: Vec<String>,
 }
@@ -68,13 +67,10 @@ impl How {
 /// Flags of `migrate revert`.
 #[derive(Debug, clap::Args)]
 pub struct RevertArguments {
-    /// Credentials for the other cluster.
     #[command(flatten)]
     pub remote: RemoteFlags,
-    /// How it is done.
     #[command(flatten)]
     pub how: How,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -88,30 +84,27 @@ Example:
 The other cluster must be down for good. What clients wrote there is lost, but for what had come back, and what it still acknowledges is
 lost as well. Where it runs, `seachange migrate revert` loses nothing.")]
 pub struct ReopenArguments {
-    /// Also while the other cluster answers
+    /// Reopen even if the other cluster responds
     #[arg(long)]
     pub force: bool,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// Flags of whatever concerns the last one.
+/// Flags of `migrate finalize`.
 #[derive(Debug, clap::Args)]
 pub struct BackArguments {
-    /// Credentials for the other cluster.
     #[command(flatten)]
     pub remote: RemoteFlags,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
 impl SwitchArguments {
-    /// Runs it.
+    /// Makes the cluster in `--at` take over.
     ///
     /// # Errors
-    /// A cluster refused, or gave no answer.
+    /// Fails if a cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let id = match self.force {
@@ -134,10 +127,10 @@ impl SwitchArguments {
 }
 
 impl RevertArguments {
-    /// Has the cluster take over again that served before.
+    /// Makes the previously serving cluster take over again.
     ///
     /// # Errors
-    /// A cluster refused, or gave no answer.
+    /// Fails if a cluster rejects the request or does not respond.
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let switched = last(&admin, |stage| stage == Stage::Switched).await?;
@@ -152,10 +145,10 @@ impl RevertArguments {
 }
 
 impl BackArguments {
-    /// Ends what keeps the way back open.
+    /// Finalizes the last takeover, and stops reverse replication.
     ///
     /// # Errors
-    /// A cluster refused, or gave no answer.
+    /// Fails if a cluster rejects the request or does not respond.
     pub(super) async fn finalize(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let switched = last(&admin, |stage| stage == Stage::Switched).await?;
@@ -169,7 +162,7 @@ impl BackArguments {
                  `seachange migrate stop` there with its own credentials. With --from-token-file, finalize does that itself.",
             );
         }
-        // It may be gone already.
+        // The other cluster may already have been shut down.
         let back = back.map(|all| all.migrations).unwrap_or_default();
         for one in back.iter().filter(|one| one.cluster == own && !one.stage.is_final()) {
             before.abort(one.id, None).await.map_err(explain)?;
@@ -179,10 +172,10 @@ impl BackArguments {
 }
 
 impl ReopenArguments {
-    /// Has the cluster serve again.
+    /// Makes the cluster serve again.
     ///
     /// # Errors
-    /// A cluster refused, or gave no answer.
+    /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let decided = admin
@@ -199,7 +192,7 @@ impl ReopenArguments {
     }
 }
 
-/// Tells the other cluster that this one will not take over, where nothing comes from there any more.
+/// Notifies the source cluster that this one will not take over, unless another migration still follows it.
 pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &Remote) -> anyhow::Result<()> {
     let all = admin.migrations().await.map_err(explain)?.migrations;
     let is_its = |one: &MigrationRecord| one.cluster == stopped.cluster && one.follow && !one.stage.is_final();
@@ -228,7 +221,8 @@ pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &
     Ok(())
 }
 
-/// Waits until what is written in the cluster that serves has come back to the one before; that one says what is missing where nothing does.
+/// Waits, up to a timeout, until the previous cluster has replicated the serving cluster's writes. If it has not, the
+/// takeover itself reports what is missing.
 async fn is_way_open(before: &Admin, serving: &str, environment: &Environment) -> anyhow::Result<()> {
     let deadline = environment.clock.now() + WAY_BACK_MAX;
     while environment.clock.now() < deadline {
@@ -262,13 +256,13 @@ async fn one(admin: &Admin, id: u64) -> anyhow::Result<TakeoverRecord> {
     Ok(found.ok_or_else(|| Stopped::failed(format!("there is no change {id}"), "It is not kept any more."))?)
 }
 
-/// Waits until it is decided who serves.
+/// Waits until it is decided which cluster serves.
 async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let clock = &environment.clock;
     let (mut stopped_since, mut silent_since, mut is_told) = (None, clock.now(), false);
     let progress = Progress::new(None, cluster.json);
     loop {
-        // A node that has just started may not know of it yet.
+        // A node that has just started may not know about the takeover yet.
         let found = match one(admin, id).await {
             Ok(found) => found,
             Err(error) if clock.now() - silent_since >= SILENCE_MAX => return Err(error),

@@ -8,30 +8,31 @@ use super::warnings;
 use crate::exit::Stopped;
 use crate::output;
 
-/// What is to be done, as `recover plan` writes it.
+/// A recovery plan, as `recover plan` writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Whose log the cluster goes on with.
+    /// The member from whose log the cluster continues.
     pub survivor: Survivor,
-    /// Ids of the members that are gone for good, with their names.
+    /// The names of the permanently lost members, by id.
     pub destroyed: BTreeMap<u64, String>,
     /// The last entry that any survivor knew to be committed.
     pub committed: u64,
-    /// Whether commands may have been acknowledged that no survivor holds.
+    /// Whether commands may have been acknowledged that no survivor has.
     pub may_lose: bool,
-    /// Why, for the record.
+    /// The operator's reason for the recovery.
     pub reason: String,
 }
 
-/// A cluster, and the last entry in a log of it.
+/// A cluster's id, with the index and term of the last entry in a member's log.
 pub type Ends = (ClusterId, (Index, Term));
 
 impl Plan {
-    /// The survivor whose last entry has the highest term, and among those the highest index.
+    /// Plans a recovery from the survivor whose last entry has the highest term and, among those, the highest index.
     ///
     /// # Errors
-    /// They are of several clusters, a majority is there, or somebody is neither a survivor nor destroyed.
+    /// Fails if the survivors belong to different clusters or form a quorum, or if a member is listed as neither a
+    /// survivor nor destroyed.
     pub fn of(survivors: &[Survivor], destroyed: &[String], reason: String) -> Result<Plan, Stopped> {
         let refused = |what: String, remedy: &str| Stopped::failed(what, remedy);
         let best = survivors
@@ -60,7 +61,7 @@ impl Plan {
                 "Start them, and take out whoever is gone: seachange members remove.",
             ));
         }
-        // One without a vote too: it may hold more than the others.
+        // Learners must be accounted for too, because one may have more entries than the other survivors.
         let is_unaccounted = |(node, _): &(&u64, &String)| !here.contains(node) && !dead.contains_key(node);
         if let Some((node, name)) = names.iter().find(is_unaccounted) {
             return Err(refused(
@@ -68,8 +69,8 @@ impl Plan {
                 "Collect what it holds, or name it with --destroyed if it will never run again.",
             ));
         }
-        // What a majority confirmed, every other majority shares a member with: only if the lost ones are no majority alone does
-        // somebody hold all of it.
+        // Every committed entry is stored on a majority. If the lost members alone are not a majority, some survivor
+        // therefore has it.
         let lost: BTreeSet<u64> = dead.keys().copied().collect();
         Ok(Plan {
             survivor: best.clone(),
@@ -80,7 +81,7 @@ impl Plan {
         })
     }
 
-    /// What it means, for people.
+    /// Describes the plan's consequences for the operator.
     pub fn text(&self) -> String {
         let Survivor { name, last, .. } = &self.survivor;
         let gone: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
@@ -108,10 +109,11 @@ impl Plan {
         )
     }
 
-    /// For the survivor's directory: of which cluster it must be and where its log must end, and what is to be written.
+    /// Returns the cluster and last entry that the survivor's data directory must have, and the recovery entry to
+    /// write.
     ///
     /// # Errors
-    /// The file contradicts itself.
+    /// Fails if the plan is inconsistent.
     pub fn orders(&self) -> Result<(Ends, Recover), Stopped> {
         if self.destroyed.contains_key(&self.survivor.node) {
             return Err(Stopped::failed(
@@ -133,7 +135,7 @@ impl Plan {
     }
 }
 
-/// The members of those names or ids.
+/// Resolves member names or ids to a map from id to name.
 fn named(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u64, String>, Stopped> {
     let find = |named: &String| {
         let is_meant = |(node, name): &(&u64, &String)| *name == named || node.to_string() == *named;

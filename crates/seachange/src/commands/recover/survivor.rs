@@ -2,31 +2,31 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// What one survivor holds, as `recover collect` writes it.
+/// The state of one surviving member, as `recover collect` writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Survivor {
-    /// Sixteen hexadecimal digits.
+    /// The cluster's id, as sixteen hexadecimal digits.
     pub cluster: String,
-    /// Its id.
+    /// The member's id.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// The cluster's epoch, as far as it has applied.
+    /// The cluster's epoch as of the last applied entry.
     pub epoch: u64,
-    /// Index of the last entry in its log.
+    /// The index of the last entry in the member's log.
     pub last: u64,
-    /// Its term.
+    /// The term of that entry.
     pub last_term: u64,
-    /// The last entry that it knows to be committed.
+    /// The last entry that the member knows to be committed.
     pub committed: u64,
-    /// The last entry that it has applied.
+    /// The last entry that the member has applied.
     pub applied: u64,
-    /// The digest as of then.
+    /// The state digest as of `applied`.
     pub digest: String,
-    /// A majority of each of these must agree.
+    /// The voter sets, of which there are two during joint consensus. A quorum needs a majority of each.
     pub voters: Vec<BTreeSet<u64>>,
-    /// Names of the members.
+    /// The names of all members, by id.
     pub names: BTreeMap<u64, String>,
 }
 

@@ -1,4 +1,4 @@
-//! `seachange replay --use`: what another version would have made of the same commands.
+//! `seachange replay --use`: compares a candidate version with the original version on the same commands.
 
 use std::path::Path;
 
@@ -14,10 +14,10 @@ use super::{Arguments, Tally, explain};
 use crate::output::{self, JsonObject};
 use crate::package::Package;
 
-/// What differs, counted; the first of each kind are printed.
+/// Counts the differences between two versions, and prints the first few of each kind.
 pub struct Differences {
     json: bool,
-    /// How many of each kind are printed.
+    /// Maximum number of differences of each kind to print.
     samples_max: usize,
     commands: u64,
     outcomes: u64,
@@ -25,7 +25,8 @@ pub struct Differences {
     rows: u64,
 }
 
-/// Runs both from where `replay` stands. Gives what production's digests said of the one that is as it was.
+/// Runs the original and the candidate version from the current position of `replay`. Returns the tally of the original
+/// run, including its comparison with production's digests.
 pub fn run(
     arguments: &Arguments,
     package: &Path,
@@ -70,7 +71,6 @@ pub fn run(
 }
 
 impl Differences {
-    /// None so far.
     pub fn new(json: bool, samples_max: usize) -> Differences {
         Differences {
             json,
@@ -82,12 +82,12 @@ impl Differences {
         }
     }
 
-    /// Whether anything differs.
+    /// Returns whether any difference was found.
     pub fn is_any(&self) -> bool {
         self.outcomes + self.events + self.rows > 0
     }
 
-    /// What of an entry with so many commands differs.
+    /// Records the differences in one entry, which contains `commands` commands.
     pub fn entry(
         &mut self,
         commands: usize,
@@ -104,7 +104,7 @@ impl Differences {
         Ok(())
     }
 
-    /// Whether the next one is still to be printed.
+    /// Returns whether to print a difference, given the number of earlier differences of its kind.
     fn is_shown(&self, before: u64) -> bool {
         before < self.samples_max as u64
     }
@@ -163,7 +163,7 @@ impl Differences {
         ))
     }
 
-    /// The tables at the end, and with them the whole.
+    /// Records the differences between the final tables, and prints the overall summary.
     pub fn tables(&mut self, tables: &[TableCompared]) -> anyhow::Result<()> {
         for table in tables {
             self.rows += table.rows_different;
@@ -259,7 +259,7 @@ fn records(events: &[EmittedEvent]) -> serde_json::Result<Vec<JsonObject>> {
     events.iter().map(record).collect()
 }
 
-/// What stands before the first pair that differs says nothing.
+/// Strips the common prefix of two event lists.
 fn without_equal<'a>(real: &'a [EmittedEvent], other: &'a [EmittedEvent]) -> (&'a [EmittedEvent], &'a [EmittedEvent]) {
     let equal = real
         .iter()
@@ -269,7 +269,7 @@ fn without_equal<'a>(real: &'a [EmittedEvent], other: &'a [EmittedEvent]) -> (&'
     (&real[equal..], &other[equal..])
 }
 
-/// The first few of these, for people.
+/// Formats the first few events for display.
 fn events(events: &[EmittedEvent]) -> String {
     const SHOWN_MAX: usize = 3;
     let shown = events.iter().take(SHOWN_MAX).map(|event| output::text(&event.value));

@@ -1,4 +1,4 @@
-//! A copy of what a running node has to be replayed, taken off it over HTTP.
+//! Copies the data needed for a replay from a running node over HTTP.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,21 +15,22 @@ use crate::connection;
 use crate::exit::{Exit, Stopped};
 use crate::output::{self, Progress};
 
-/// A directory with a copy. One that came to no end, and one that nobody keeps, is removed with it.
+/// The directory that receives a copy. On drop, the copy is removed if it is incomplete or temporary.
 pub struct Place {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     temporary: Option<tempfile::TempDir>,
     whole: bool,
-    /// As long as it is written: nobody else writes there, and no node begins there.
+    /// Held while the copy is written, so that no other process writes to the directory or starts a node in it.
     lock: Option<Box<dyn FileLock>>,
 }
 
-/// Name of the file that says that a directory is in use, of a node's too.
+/// Name of the lock file. A node uses the same name in its data directory.
 const LOCK: &str = "lock";
 
 impl Place {
-    /// A directory that is new or empty, or a temporary one.
+    /// Creates and locks the directory `keep`, which must be new or empty, or a temporary directory if `keep` is
+    /// `None`.
     fn new(disk: &Arc<dyn Disk>, keep: Option<&Path>) -> anyhow::Result<Place> {
         let (directory, temporary) = match keep {
             Some(keep) => (keep.to_owned(), None),
@@ -56,7 +57,7 @@ impl Place {
         })
     }
 
-    /// It is a copy, and whoever replays it may open it.
+    /// Marks the copy as complete, and releases the lock so that the replay can open the directory.
     fn finish(&mut self) {
         self.whole = true;
         self.unlock();
@@ -64,12 +65,11 @@ impl Place {
 
     fn unlock(&mut self) {
         if self.lock.take().is_some() {
-            // One that stays says nothing.
+            // A leftover lock file is harmless.
             self.disk.remove_file(&self.directory.join(LOCK)).ok();
         }
     }
 
-    /// Where it lies.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -78,28 +78,28 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         if !self.whole && self.temporary.is_none() {
-            // What cannot be removed is no copy all the same: its note is missing.
+            // The error can be ignored: without its metadata file, the remaining data is not recognized as a copy.
             replay::discard(&*self.disk, &self.directory).ok();
             self.unlock();
         }
     }
 }
 
-/// What was copied, for showing.
+/// A completed copy and its summary.
 pub struct Copied {
-    /// Where it lies.
+    /// The directory that contains the copy.
     pub place: Place,
     /// The node's name.
     pub name: String,
-    /// As of which entry the state is that it begins with.
+    /// Index of the state that the copy starts from.
     pub start: Index,
-    /// Bytes of that.
+    /// Size of the starting snapshot.
     pub snapshot_bytes: u64,
-    /// Its last entry.
+    /// Index of the last copied entry.
     pub last: Index,
 }
 
-/// The address in what `--from` was given: a URL, or `HOST:PORT` alone.
+/// Parses the value of `--from`, a URL or a bare `HOST:PORT`, into an address.
 pub fn address(url: &str) -> Result<String, String> {
     if url.starts_with("https://") {
         return Err("nodes speak no TLS yet: give http://HOST:PORT".to_owned());
@@ -110,10 +110,12 @@ pub fn address(url: &str) -> Result<String, String> {
     Ok(address.to_owned())
 }
 
-/// Copies what it takes to see the entries from `from` on, up to `to` at least; into `keep`, or into a temporary directory.
+/// Copies the data needed to replay the entries from `from` through at least `to`, into `keep` or a temporary
+/// directory.
 ///
 /// # Errors
-/// The node gives none, what came is not what it said, or the disk failed. Nothing is left behind.
+/// Fails if the node refuses the copy, if the data does not match the node's listing, or on a disk error. The partial
+/// copy is removed.
 pub async fn copy(
     environment: &Environment,
     address: &str,
@@ -167,11 +169,11 @@ pub async fn copy(
     }
 }
 
-/// Why a copy came to no end.
+/// The reason why a copy did not complete.
 enum Broken {
-    /// The node has let go of what was being copied.
+    /// The node has discarded the data that was being copied.
     Moved(String, Code),
-    /// Anything else.
+    /// Any other error.
     Stopped(anyhow::Error),
 }
 
@@ -193,7 +195,7 @@ impl Copying<'_> {
     async fn run(&self, from: Option<Index>, to: Option<Index>) -> Result<(String, Index, u64, Index), Broken> {
         let listing = self.node.begin_copy().await.map_err(|error| self.failed(&error))?;
         let copied = self.copy(&listing, from, to).await;
-        // One that is not ended ends by itself soon.
+        // The error can be ignored, because an abandoned copy soon times out on the node.
         self.node.end_copy(&listing.copy).await.ok();
         copied
     }
@@ -262,7 +264,7 @@ impl Copying<'_> {
         Ok((copy.end().await.map_err(stopped)?, total))
     }
 
-    /// As of which entry the state is to begin with.
+    /// Returns the index of the state that the copy starts from.
     fn start(&self, listing: &CopyRecord, from: Option<Index>, to: Option<Index>) -> Result<Index, Broken> {
         if listing.snapshot_format > SNAPSHOT.number && !listing.snapshots.is_empty() {
             let what = format!(
@@ -286,9 +288,10 @@ impl Copying<'_> {
         Ok((ClusterId(cluster), NodeId(listing.node)))
     }
 
-    /// What the node says of its digest, but for the snapshot that the copy begins with, whose header says the same.
+    /// Returns the digests that the node reports. Omits the digest of the starting snapshot, which is in the snapshot's
+    /// header.
     fn said(&self, listing: &CopyRecord, start: Index) -> Result<Vec<Said>, Broken> {
-        // One that was made since the copy began lies behind its end.
+        // A snapshot created after the copy began is past the copy's last entry.
         let inside = |index: u64| index > start.0 && index <= listing.last;
         let snapshots = listing.snapshots.iter().filter(|snapshot| inside(snapshot.index));
         let snapshots = snapshots.map(|snapshot| (snapshot.index, &snapshot.digest));
@@ -321,11 +324,11 @@ fn stopped(error: replay::Error) -> Broken {
     explain(&error).into()
 }
 
-/// What it means that a node gives no copy.
+/// Converts a failed copy request into an error with a remedy.
 fn refused(address: &str, error: &Error) -> Stopped {
     let what = format!("{address}: {error}");
     match error {
-        // Nothing that a copy asks for changes anything.
+        // Copy requests do not modify data, so an unknown outcome only means that the node is unreachable.
         Error::Unavailable(_) | Error::OutcomeUnknown(_) => {
             let remedy = "Name the HTTP address of a node that runs: seachange status shows those of all members.";
             Stopped::new(Exit::Unreachable, what, remedy)
@@ -425,7 +428,7 @@ mod tests {
         let mut newer = listing(31, &[30]);
         newer.snapshot_format = SNAPSHOT.number + 1;
         assert!(start(&newer, None).unwrap_err().contains("format"));
-        // What no node sends.
+        // A real node never sends these values.
         assert!(start(&listing(u64::MAX, &[0, u64::MAX]), None).is_err());
         let indexes = |listing: &CopyRecord, start| match copying.said(listing, Index(start)) {
             Ok(said) => said.iter().map(|said| said.index.0).collect::<Vec<_>>(),

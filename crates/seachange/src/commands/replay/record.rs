@@ -1,4 +1,4 @@
-//! `seachange replay --record`: commands with what came of them, kept in a file.
+//! `seachange replay --record`: saves commands and their outcomes to a file.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use super::{Arguments, explain};
 use crate::exit::Stopped;
 use crate::output;
 
-/// A recording on its way, if one is wanted.
+/// Builds a recording if `--record` was given, and otherwise does nothing.
 pub struct Taking<'a> {
     file: Option<&'a Path>,
     application: Option<&'a str>,
@@ -34,7 +34,7 @@ impl<'a> Taking<'a> {
         })
     }
 
-    /// Begins where the next entry is the first that is wanted.
+    /// Starts recording if the next entry is the first one requested.
     pub fn look(&mut self, replay: &Replay) -> anyhow::Result<()> {
         if self.file.is_none() || replay.applied().next() != self.from {
             return Ok(());
@@ -53,7 +53,7 @@ impl<'a> Taking<'a> {
         Ok(())
     }
 
-    /// Takes an entry that was just applied.
+    /// Records an entry that was just applied.
     pub fn note(&mut self, step: &Step, replay: &Replay) -> anyhow::Result<()> {
         match &mut self.recording {
             Some(recording) => Ok(recording.note(step).map_err(|error| explain(&error))?),
@@ -68,7 +68,7 @@ impl<'a> Taking<'a> {
         };
         recording.end(replay).map_err(|error| explain(&error))?;
         let bytes = recording.to_file().map_err(|error| explain(&error))?;
-        // The directory of a bare name is not told by the name.
+        // A bare file name has no parent directory, so the path is made absolute.
         let whole = std::path::absolute(file);
         let written = whole.and_then(|path| environment.disk.write_whole(&path, &bytes));
         written.map_err(|error| Stopped::failed(format!("cannot write {}: {error}", file.display()), ""))?;

@@ -1,4 +1,4 @@
-//! What a replay prints, for people or as JSON.
+//! Replay output, as text or JSON.
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use super::copying::Copied;
 use super::{Failed, Tally};
 use crate::output;
 
-/// How it prints.
+/// Prints the progress and results of a replay.
 pub struct Show {
-    /// One object a line.
+    /// Whether to print one JSON object per line.
     pub json: bool,
 }
 
 impl Show {
-    /// What was copied off a node, and where it is kept.
+    /// Prints what was copied from a node, and where the copy is stored.
     pub fn copied(&self, address: &str, copied: &Copied, keep: Option<&Path>) -> anyhow::Result<()> {
         let entries = copied.last.0.saturating_sub(copied.start.0);
         if self.json {
@@ -52,7 +52,7 @@ impl Show {
         ))
     }
 
-    /// Whose data it is, and where it begins and ends.
+    /// Prints the cluster and node that the data belongs to, and the range of entries.
     pub fn begin(&self, archive: &Archive, replay: &Replay) -> anyhow::Result<()> {
         let cluster = format!("{:016x}", archive.cluster().0);
         let (start, last) = (replay.applied(), replay.last());
@@ -78,7 +78,8 @@ impl Show {
         ))
     }
 
-    /// What an entry did to the rules, from `from` on, and what production says of its digest.
+    /// Prints an entry's rule changes, first commands and digest comparisons. Before `from`, only digest mismatches are
+    /// printed.
     pub fn step(&self, step: &Step, from: Index) -> anyhow::Result<()> {
         for rule in step.rules.iter().filter(|rule| rule.index >= from) {
             self.rule(rule)?;
@@ -126,7 +127,7 @@ impl Show {
         ))
     }
 
-    /// What an upgrade to the version that is tried would be refused for, if it were planned in that entry.
+    /// Prints why an upgrade to the candidate version would be rejected if it were planned at entry `planned`.
     pub fn refusal(&self, refusal: &Decision, planned: Index) -> anyhow::Result<()> {
         let Decision::Refused { code, reason } = refusal else {
             return Ok(());
@@ -169,7 +170,7 @@ impl Show {
         ))
     }
 
-    /// What production says of a digest.
+    /// Prints the comparison of a digest with production's.
     pub fn proof(&self, proof: &Proof) -> anyhow::Result<()> {
         if !self.json {
             return output::line(format!("digest {proof}"));
@@ -191,7 +192,7 @@ impl Show {
         }))
     }
 
-    /// What came of it.
+    /// Prints the final summary.
     pub fn end(&self, tally: &Tally, replay: &Replay, not_reached: Option<Index>, seconds: f64) -> anyhow::Result<()> {
         let a_second = tally.commands as f64 / seconds.max(f64::MIN_POSITIVE);
         if self.json {
@@ -277,12 +278,12 @@ fn number(version: Option<Version>) -> Option<u32> {
     version.map(|version| version.0)
 }
 
-/// A version, or that there is none.
+/// Formats a version, or "none" if it is absent.
 fn version(version: Option<Version>) -> String {
     version.map_or_else(|| "none".to_owned(), |version| version.to_string())
 }
 
-/// An outcome for people.
+/// Formats an outcome for display.
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied(reply) => format!("applied {}", output::text(reply)),
@@ -292,7 +293,7 @@ pub fn outcome(outcome: &Outcome) -> String {
     }
 }
 
-/// An outcome for programs, as the HTTP API gives it.
+/// Returns an outcome in the JSON format of the HTTP API.
 pub fn outcome_json(index: Index, outcome: &Outcome) -> serde_json::Result<output::JsonObject> {
     let (outcome, reply) = match outcome {
         Outcome::Applied(reply) => (CommandOutcome::Applied, reply),

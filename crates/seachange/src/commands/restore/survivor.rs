@@ -1,4 +1,4 @@
-//! A backup of what a node holds that does not run: a copy of its directory goes on alone for a moment, and gives one.
+//! Creates a backup from a stopped node, by briefly running a copy of its data directory as a single-node cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,25 +15,27 @@ use crate::commands::recover::backend;
 use crate::config::{Config, Flags};
 use crate::exit::Stopped;
 
-/// How long the copy may take to serve: it applies what it had not applied yet.
+/// Time limit for the copy to start serving. It must first apply the remaining entries in its log.
 const SERVING_TIME_MAX: Duration = Duration::from_secs(600);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Whether that is the data directory of a node, and no backup.
+/// Returns whether `from` is a node's data directory rather than a backup.
 pub fn is_data(from: &Path) -> bool {
     from.join("identity").exists() && from.join("log").is_dir()
 }
 
-/// Makes a backup in `place` of all that the log of the node in `from` holds, and gives where it lies.
+/// Creates a backup under `place` that includes every entry in the log of the node in `from`. Returns the backup's
+/// path.
 ///
 /// # Errors
-/// The node runs or is no survivor, there is too little room for the copy, or it did not serve.
+/// The node is running or cannot be used for recovery, there is not enough disk space for the copy, or the copy did not
+/// start serving.
 pub async fn backup(environment: &Environment, from: &Path, place: &Path) -> anyhow::Result<PathBuf> {
     let refused = |why: String| Stopped::failed(format!("cannot restore from {}: {why}", from.display()), "");
     let survivor = node::collect(environment, backend, from).await.map_err(refused)?;
     let (copy, to) = (place.join("node"), place.join("backup"));
     {
-        // Nobody starts it meanwhile.
+        // The lock prevents the node from starting while its directory is copied.
         let held = environment.disk.lock(&from.join("lock"));
         let _held = held.with_context(|| format!("{} is in use: stop the node first", from.display()))?;
         copy_all(from, &copy)?;
@@ -66,7 +68,8 @@ pub async fn backup(environment: &Environment, from: &Path, place: &Path) -> any
     taken.map(|()| to)
 }
 
-/// Takes the snapshot past the node's port, and so without credentials: whoever can read its directory has all of it already.
+/// Takes a snapshot in-process, bypassing the node's port and authentication. This is safe because a user who can read
+/// the data directory already has all of the data.
 async fn take(environment: &Environment, node: &dyn Cluster, to: &Path) -> anyhow::Result<()> {
     let deadline = environment.clock.now() + SERVING_TIME_MAX;
     let snapshot = loop {
@@ -82,8 +85,8 @@ async fn take(environment: &Environment, node: &dyn Cluster, to: &Path) -> anyho
     Ok(())
 }
 
-/// A network that leads nowhere: whoever asks at this node is answered, and it calls nobody. Members of its cluster that still run must not
-/// hear of a copy that has gone on without them: they would take themselves for removed.
+/// A network that accepts inbound connections but makes no outbound ones. Members of the old cluster that are still
+/// running must not hear from the recovered copy, or they would conclude that they had been removed.
 struct NoWayOut(Arc<dyn Network>);
 
 impl Network for NoWayOut {

@@ -1,4 +1,4 @@
-//! Large values that a command refers to: sent before it.
+//! Uploads the blobs that a command refers to, before the command is sent.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use super::read_bytes;
 use crate::connection::explain;
 use crate::exit::Stopped;
 
-/// `FIELD=FILE`.
+/// A `--blob FIELD=FILE` argument.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attached {
     field: String,
@@ -36,7 +36,7 @@ impl FromStr for Attached {
     }
 }
 
-/// Sends the files, and puts a reference to each into the payload.
+/// Uploads the files, and returns the payload with a reference to each one added.
 pub(super) async fn attach(
     admin: &Admin,
     application: &str,

@@ -1,4 +1,5 @@
-//! Which line goes next, under which session and sequence, and which are left for a later run. Pure.
+//! Decides which line to send next, with which session and sequence number, and which lines remain for a later run.
+//! Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,51 +10,56 @@ use client::wire::frames::Claim;
 use super::selection::Selection;
 use crate::payloads::Payload;
 
-/// Bytes in flight at most: half of what the client takes, so that no line waits in it and is overtaken there.
+/// Maximum number of bytes in flight. It is half of the client's limit, so that no line is queued in the client and
+/// overtaken by a later one.
 const BYTES_MAX: usize = IN_FLIGHT_BYTES_MAX / 2;
 
-/// A line's sequence in the session is its number, so that a later run sends it under the same one.
+/// The sending state of one file.
+///
+/// Invariant: a line's sequence number in the session is its line number, so a later run sends it with the same
+/// idempotency key.
 pub(super) struct Dispatch {
     selection: Selection,
     in_flight_max: usize,
     waiting: VecDeque<Payload>,
     session: Option<u64>,
-    /// The cluster no longer knows the session: the next line needs another, once all of this one have ended.
+    /// Whether the session has expired. A new session is opened once every line in flight has completed.
     has_expired: bool,
-    /// Lines before this one may have been applied by an earlier run, in this session.
+    /// Lines before this one may have been applied by an earlier run in the same session.
     doubtful_below: u64,
-    /// No line from this one on is sent any more.
+    /// Lines at or after this one are not sent.
     stop_at: u64,
-    /// Bytes of each line in flight, and of all.
+    /// Payload size of each line in flight. `bytes_in_flight` is their sum.
     in_flight: BTreeMap<u64, usize>,
     bytes_in_flight: usize,
-    /// Lines that surely were not applied, because their session had expired.
+    /// Lines that were definitely not applied because their session had expired. They are resent in the next session.
     again: BTreeMap<u64, Bytes>,
-    /// Lines whose end was not learnt, or that no node took.
+    /// Lines whose outcome is unknown, or that no node accepted.
     left: BTreeSet<u64>,
     is_in_doubt: bool,
-    /// The last line that was sent, or could not be.
+    /// The highest line that was sent or rejected.
     passed: u64,
 }
 
-/// What to do with the next line.
+/// The action to take for the next line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Send(Claim, Bytes),
-    /// There is no payload on it.
+    /// The line does not contain a valid payload.
     Reject(u64, String),
 }
 
-/// What a later run has to send.
+/// The lines that a later run must send.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Rest {
     pub(super) lines: Selection,
-    /// The session under which some of them may have been applied.
+    /// The session in which some of these lines may have been applied.
     pub(super) session: Option<u64>,
 }
 
 impl Dispatch {
-    /// Of the lines selected; with the session of an earlier run, if that left some whose end it did not learn.
+    /// Creates a dispatcher for the selected lines. `session` is the session of an earlier run that left some outcomes
+    /// unknown.
     pub(super) fn new(selection: Selection, session: Option<u64>, in_flight_max: usize) -> Dispatch {
         Dispatch {
             doubtful_below: session.map_or(0, |_| selection.open_from()),
@@ -80,7 +86,7 @@ impl Dispatch {
         self.waiting.is_empty() && self.again.is_empty() && self.passed + 1 < self.stop_at
     }
 
-    /// Whether nothing goes on without a new session.
+    /// Returns whether a new session is needed to make progress.
     pub(super) fn wants_session(&self) -> bool {
         let may_go_on = self.stop_at == u64::MAX && !(self.waiting.is_empty() && self.again.is_empty());
         (self.session.is_none() || self.has_expired) && self.in_flight.is_empty() && may_go_on
@@ -96,7 +102,7 @@ impl Dispatch {
         }
     }
 
-    /// The next line, if it may go now.
+    /// Returns the next line, if it can be dispatched now.
     pub(super) fn next(&mut self) -> Option<Next> {
         let session = self.session.filter(|_| !self.has_expired)?;
         let Payload { place, content } = self.waiting.front()?;
@@ -125,12 +131,12 @@ impl Dispatch {
         }
     }
 
-    /// The line was answered.
+    /// Removes a completed line from the lines in flight.
     pub(super) fn answered(&mut self, line: u64) {
         self.bytes_in_flight -= self.in_flight.remove(&line).unwrap_or(0);
     }
 
-    /// No node answered: nothing more is sent, and the line is left.
+    /// Records that no node replied for `line`. Stops sending, and leaves the line for a later run.
     pub(super) fn lost(&mut self, line: u64, in_doubt: bool) {
         self.answered(line);
         self.left.insert(line);
@@ -138,8 +144,10 @@ impl Dispatch {
         self.stop();
     }
 
-    /// The cluster no longer knows the line's session. True if nobody can tell any more whether the line was applied: then the
-    /// others whose session it was are asked for, and nothing else is sent.
+    /// Records that the session of `line` has expired.
+    ///
+    /// Returns `true` if it is no longer possible to tell whether the line was applied. In that case, only the
+    /// remaining lines of the earlier run are still sent. Otherwise, the line is queued for the next session.
     pub(super) fn expired(&mut self, line: u64, payload: Bytes, in_doubt: bool) -> bool {
         self.answered(line);
         if in_doubt || line < self.doubtful_below {
@@ -151,19 +159,20 @@ impl Dispatch {
         false
     }
 
-    /// Nothing more is sent; what is in flight may end.
+    /// Stops sending new lines. Lines in flight can still complete.
     pub(super) fn stop(&mut self) {
         self.stop_at = 0;
     }
 
-    /// Nobody waits any longer for what is in flight.
+    /// Stops waiting for the lines in flight, and marks their outcomes as unknown.
     pub(super) fn abandon(&mut self) {
         let lines = std::mem::take(&mut self.in_flight);
         self.is_in_doubt |= !lines.is_empty();
         self.left.extend(lines.into_keys());
     }
 
-    /// What is left to be sent; none if that is nothing. `is_read`: the file has no lines behind those that were offered.
+    /// Returns the lines that remain to be sent, if any. `is_read` means that the file has no lines after those already
+    /// offered.
     pub(super) fn rest(&self, is_read: bool) -> Option<Rest> {
         let left = self.left.iter().chain(self.again.keys()).copied().collect();
         let mut lines = Selection::of(&left);
@@ -179,7 +188,7 @@ impl Dispatch {
 }
 
 impl Rest {
-    /// The flags with which a later run sends it.
+    /// Returns the flags that make a later run send these lines.
     pub(super) fn flags(&self) -> String {
         match self.session {
             None => self.lines.flag(),
@@ -291,7 +300,7 @@ mod tests {
         let payload = || Bytes::from_static(b"{}");
         assert!(dispatch.expired(2, payload(), false));
         assert!(dispatch.expired(5, payload(), false));
-        // These were sent for the first time: they surely were not applied.
+        // These lines were sent for the first time, so they were definitely not applied.
         assert!(!dispatch.expired(8, payload(), false));
         assert!(!dispatch.expired(9, payload(), false));
         assert!(!dispatch.wants_session() && !dispatch.wants_lines());

@@ -1,5 +1,7 @@
-//! The commands of a file, many on their way at the same time, each under a session and a sequence of its own. Whatever ends the
-//! run early, what is in flight is waited for, and what is left can be sent later without leaving out or repeating a command.
+//! Sends the commands of a file, with many in flight at once, each with its own idempotency key.
+//!
+//! If the run ends early, it waits for the commands in flight. The remaining lines can be sent later without skipping
+//! or repeating a command.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -23,30 +25,30 @@ use crate::interrupt::Interrupts;
 use crate::output::{self, Progress};
 use crate::payloads::{Expected, Types, Unreadable};
 
-/// For how long the cluster knows what became of a line.
+/// Time for which the cluster retains an idle session, and with it the outcome of each line.
 const SESSION_MINUTES: u64 = machine::limits::SESSION_IDLE_MS_MAX / 60_000;
 
-/// What came of one line.
+/// The result of sending one line.
 struct Line {
     number: u64,
     payload: Bytes,
     result: Result<Claimed, client::Error>,
 }
 
-/// What ended the run before the file did.
+/// The reason why a run ended before the end of the file.
 enum End {
     Interrupted,
     Unreadable(Unreadable),
-    /// No node answered, or the cluster refuses every line.
+    /// No node responded, or a session could not be opened.
     Lost(Stopped),
     Failed(Stopped),
 }
 
-/// All that can happen next.
+/// An event in the send loop.
 enum Event {
     Interrupted,
     Answered(Line),
-    /// None at the end of the file.
+    /// The next batch, or `None` at the end of the file.
     Read(Option<Batch>),
 }
 
@@ -55,9 +57,9 @@ struct Run<'a> {
     client: Client,
     dispatch: Dispatch,
     report: Report,
-    /// The first of them.
+    /// The first reason to end the run early.
     end: Option<End>,
-    /// The file has no lines behind those that were read.
+    /// Whether the whole file has been read.
     is_read: bool,
 }
 
@@ -113,7 +115,7 @@ async fn begin(
     })
 }
 
-/// A name for people.
+/// Returns the display name of an input path.
 fn shown(path: &Path) -> String {
     match path == Path::new("-") {
         true => "standard input".to_owned(),
@@ -121,7 +123,8 @@ fn shown(path: &Path) -> String {
     }
 }
 
-/// What the schema of the command says of its payload, if there is one. Whether there is such a command, the first line tells.
+/// Returns the payload's field types from the command's schema, if it has one. An unknown command is detected when the
+/// first line is sent.
 async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Result<Types> {
     let admin = arguments.cluster.admin(environment)?;
     let app: ApplicationInfo = match admin.app(&arguments.app).await {
@@ -327,7 +330,7 @@ impl Run<'_> {
     }
 }
 
-/// What to do first, and how to go on then, each on a line of its own.
+/// Joins a remedy and the instructions for resuming, each on its own line.
 fn both(remedy: String, go_on: String) -> String {
     let parts = [remedy, go_on].into_iter().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join("\n  ")

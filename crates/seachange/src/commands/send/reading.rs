@@ -1,4 +1,4 @@
-//! The file, read by a thread of its own: standard input may keep it waiting for ever.
+//! Reads the input file on a dedicated thread, because standard input can block indefinitely.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -13,16 +13,16 @@ use super::selection::Selection;
 use crate::exit::Stopped;
 use crate::payloads::{Expected, Payload, Payloads, Unreadable};
 
-/// Bytes of a file that are read to their end before the first command is sent, so that what cannot be read is refused whole.
-/// Sending them takes much longer.
+/// Number of bytes that are validated before the first command is sent, so that an unreadable file is rejected as a
+/// whole. Sending them takes much longer than validating them.
 const CHECKED_BYTES: u64 = 64 << 20;
-/// Payloads that are handed over at once, and their bytes.
+/// Maximum number of payloads in one batch. `BATCH_BYTES` limits their total size.
 const BATCH: usize = 64;
 const BATCH_BYTES: usize = 256 << 10;
-/// Batches that wait to be sent.
+/// Maximum number of batches queued for sending.
 const BATCHES_WAITING: usize = 4;
 
-/// What comes of reading on.
+/// A message from the reader thread.
 pub(super) enum Batch {
     Payloads(Vec<Payload>),
     Unreadable(Unreadable),
@@ -32,14 +32,14 @@ pub(super) enum Batch {
 pub(super) struct Reading {
     /// Closed at the end of the file.
     pub(super) batches: mpsc::Receiver<Batch>,
-    /// What the file is taken for.
+    /// The detected format of the file.
     pub(super) taken_for: String,
-    /// Bytes of the file, if that can be known, and how many were read.
+    /// Size of the file, if known. `bytes` counts the bytes read so far.
     pub(super) bytes_total: Option<u64>,
     pub(super) bytes: Arc<AtomicU64>,
 }
 
-/// Counts what is read.
+/// A reader that counts the bytes read.
 struct Counted<R>(R, Arc<AtomicU64>);
 
 impl<R: Read> Read for Counted<R> {
@@ -50,7 +50,8 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-/// The file, if it is one; else standard input. A pipe or a device with a name has no size that says anything.
+/// Opens the file and returns it with its size. The file is `None` for standard input. The size is `None` for pipes and
+/// devices.
 pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), Stopped> {
     if path == Path::new("-") {
         return Ok((None, None));
@@ -65,7 +66,7 @@ pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), Stopped> 
     Ok((Some(file), bytes_total))
 }
 
-/// Begins to read the lines that are selected.
+/// Starts the thread that reads the selected lines.
 pub(super) async fn begin(
     (file, bytes_total): (Option<File>, Option<u64>),
     expected: Expected,
@@ -88,7 +89,7 @@ pub(super) async fn begin(
         };
         match checked.and_then(|()| Payloads::open(source, &expected)) {
             Ok(payloads) => {
-                // Nobody listens once the command has ended.
+                // The receiver is gone if the command has already ended.
                 let _ = opened.send(Ok(payloads.taken_for().to_owned()));
                 read(payloads, &selection, batch_max, &batches).await;
             }
@@ -111,7 +112,7 @@ pub(super) async fn begin(
     })
 }
 
-/// Reads the file's beginning, and goes back there.
+/// Validates the first `CHECKED_BYTES` of the file, and then rewinds it.
 fn check(mut file: &File, expected: &Expected) -> Result<(), Unreadable> {
     let mut payloads = Payloads::open(Box::new(file.try_clone()?), expected)?;
     while payloads.text_bytes() < CHECKED_BYTES && payloads.next_payload()?.is_some() {}

@@ -1,4 +1,4 @@
-//! What came of a file: counts, the lines that went wrong, and how to go on.
+//! The results of sending a file: counts, the lines that were not applied, and how to resume.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -13,10 +13,10 @@ use serde_json::value::RawValue;
 use crate::exit::Stopped;
 use crate::output;
 
-/// Lines that went wrong and are named one by one; the rest is counted.
+/// Maximum number of line errors that are listed individually. The rest are only counted.
 const NAMED_MAX: usize = 10;
 
-/// What came of the file.
+/// Totals for one run.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Summary {
     pub(super) sent: u64,
@@ -24,21 +24,21 @@ pub(super) struct Summary {
     pub(super) refused: u64,
     pub(super) failed: u64,
     pub(super) unknown: u64,
-    /// Attempts that the client repeated by itself.
+    /// Number of automatic retries by the client.
     pub(super) retried: u64,
     pub(super) seconds: f64,
     pub(super) per_second: f64,
-    /// Index of the first and the last command applied.
+    /// Log indexes of the first and the last command that received a reply.
     first_index: Option<u64>,
     last_index: Option<u64>,
-    /// What the file was taken for.
+    /// The detected format of the file.
     pub(super) format: String,
-    /// The flags with which a later run sends what is left.
+    /// The flags that make a later run send the remaining lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) go_on: Option<String>,
 }
 
-/// What went wrong with one line.
+/// An error for one line.
 #[derive(Debug, Serialize)]
 struct Wrong {
     line: u64,
@@ -46,7 +46,7 @@ struct Wrong {
     detail: String,
 }
 
-/// As it is written to the file of rejects.
+/// A record in the rejects file.
 #[derive(Serialize)]
 struct Reject<'a> {
     #[serde(flatten)]
@@ -66,7 +66,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// With the file to which rejects are appended.
+    /// Creates a report. If `rejects` is given, opens that file for appending.
     pub(super) fn new(rejects: Option<&Path>) -> Result<Report, Stopped> {
         let open = |path: &Path| {
             let file = File::options().append(true).create(true).open(path);
@@ -81,7 +81,7 @@ impl Report {
         })
     }
 
-    /// The application has answered.
+    /// Records the application's reply to a line.
     pub(super) fn answered(&mut self, line: u64, reply: &CommandReply, payload: &Bytes) -> std::io::Result<()> {
         let summary = &mut self.summary;
         summary.first_index = Some(summary.first_index.map_or(reply.index, |index| index.min(reply.index)));
@@ -99,7 +99,7 @@ impl Report {
         }
     }
 
-    /// It surely was not applied, and will not be however often it is sent.
+    /// Records a line that was definitely not applied, and that a retry would not fix.
     pub(super) fn failed(
         &mut self,
         line: u64,
@@ -110,7 +110,7 @@ impl Report {
         self.name(line, code, detail, payload)
     }
 
-    /// It may have been applied, and nobody can tell any more.
+    /// Records a line that may have been applied, but whose outcome can no longer be determined.
     pub(super) fn unknowable(&mut self, line: u64, payload: &Bytes) -> std::io::Result<()> {
         self.summary.unknown += 1;
         let detail = "its session has expired: it cannot be learnt any more whether it was applied";
@@ -137,12 +137,12 @@ impl Report {
         Ok(())
     }
 
-    /// Shows everything, once the run is over.
+    /// Prints the errors and the summary at the end of the run, and syncs the rejects file.
     pub(super) fn show(&mut self, elapsed: Duration, json: bool) -> anyhow::Result<()> {
         let summary = &mut self.summary;
         let done = summary.applied + summary.refused;
         summary.seconds = (elapsed.as_secs_f64() * 1000.0).round() / 1000.0;
-        #[allow(clippy::cast_precision_loss)] // a rate for people
+        #[allow(clippy::cast_precision_loss)] // The rate is only for display.
         {
             summary.per_second = rate(done, elapsed) as f64;
         }

@@ -2,18 +2,18 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// Lines of a file, counted from 1: `3-5,7,9-`.
+/// A set of line numbers, counted from 1, such as `3-5,7,9-`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selection {
-    /// First and last of each range, in order, none in two ranges.
+    /// Inclusive ranges. Invariant: they are sorted and do not overlap.
     ranges: Vec<(u64, u64)>,
 }
 
-/// The last line of a range without an end.
+/// The end of an open-ended range.
 const OPEN: u64 = u64::MAX;
 
 impl Selection {
-    /// That line, and all behind it.
+    /// Selects `line` and all later lines.
     pub(super) fn from_line(line: u64) -> Selection {
         Selection {
             ranges: vec![(line, OPEN)],
@@ -25,7 +25,8 @@ impl Selection {
         Selection::joined(ranges.collect(), 1)
     }
 
-    /// Makes one range of those that lie no further apart than `gap`: 0 where they share a line, 1 where they touch.
+    /// Merges ranges that are at most `gap` apart. A gap of 0 merges overlapping ranges, and 1 also merges adjacent
+    /// ones.
     fn joined(mut ranges: Vec<(u64, u64)>, gap: u64) -> Selection {
         ranges.sort_unstable();
         let mut joined: Vec<(u64, u64)> = Vec::new();
@@ -43,7 +44,7 @@ impl Selection {
         behind > 0 && line <= self.ranges[behind - 1].1
     }
 
-    /// What of it lies behind a line.
+    /// Returns the selected lines after `line`.
     pub(super) fn behind(&self, line: u64) -> Selection {
         let ranges = self.ranges.iter().filter(|(_, to)| *to > line);
         Selection {
@@ -51,7 +52,8 @@ impl Selection {
         }
     }
 
-    /// Both. Ranges that only touch stay apart: the one without an end begins where no line was ever sent.
+    /// Returns the union of two selections. Adjacent ranges are not merged, because the open-ended range must start at
+    /// the first line that was never sent.
     pub(super) fn with(&self, other: &Selection) -> Selection {
         Selection::joined([&self.ranges[..], &other.ranges].concat(), 0)
     }
@@ -60,7 +62,7 @@ impl Selection {
         self.ranges.first().map(|(from, _)| *from)
     }
 
-    /// The first line of the range without an end; [`u64::MAX`] if all ranges have one.
+    /// Returns the first line of the open-ended range, or [`u64::MAX`] if there is none.
     pub(super) fn open_from(&self) -> u64 {
         match self.ranges.last() {
             Some((from, OPEN)) => *from,
@@ -68,7 +70,7 @@ impl Selection {
         }
     }
 
-    /// The flag that selects it.
+    /// Returns the command-line flag that selects these lines.
     pub(super) fn flag(&self) -> String {
         let short = Selection::joined(self.ranges.clone(), 1);
         match short.ranges[..] {

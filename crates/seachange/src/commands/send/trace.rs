@@ -1,4 +1,4 @@
-//! `seachange send APP COMMAND JSON --trace`: the reply, and where the time went.
+//! `seachange send APP COMMAND JSON --trace`: prints the reply and a timing breakdown.
 
 use client::wire::{CommandOutcome, CommandReply, Trace, TraceStage};
 use environment::Environment;
@@ -8,7 +8,7 @@ use crate::connection::explain;
 use crate::exit::Stopped;
 use crate::output;
 
-/// Columns of the bars.
+/// Width of the bar chart, in columns.
 const WIDTH: u64 = 40;
 
 pub(super) async fn send(arguments: &Arguments, environment: &Environment) -> anyhow::Result<()> {
@@ -40,7 +40,7 @@ fn show(arguments: &Arguments, reply: &CommandReply, trace: &Trace) -> anyhow::R
     output::line(chart(trace))
 }
 
-/// The stages, one a line, each with a bar where its time lies in the whole.
+/// Formats one line per stage, with a bar that shows when the stage ran.
 fn chart(trace: &Trace) -> String {
     let index = trace.index.map_or(String::new(), |index| format!(", entry {index}"));
     let repeated = if trace.repeated { ", answered from memory" } else { "" };
@@ -62,7 +62,7 @@ fn chart(trace: &Trace) -> String {
     format!("{head}\n{}", output::columns(&rows))
 }
 
-/// A stage that took any time at all has one column at least.
+/// Draws the bar for a stage. Every bar is at least one column wide.
 fn bar(stage: &TraceStage, total_us: u64) -> String {
     let total = total_us.max(1);
     let column = |us: u64| (us.min(total) * WIDTH / total) as usize;

@@ -7,10 +7,10 @@ use crate::log_time;
 use crate::output::{columns, grouped};
 use crate::style::{Mark, paint};
 
-/// Characters of a digest that are shown: enough to see that two are the same.
+/// Number of digest characters to display. This is enough to compare two digests by eye.
 const DIGEST_SHOWN: usize = 12;
 
-/// The view for people; its last line says whether all is well.
+/// Formats the status as text. The last line says whether the cluster is healthy.
 pub(super) fn describe(view: &View) -> String {
     let leader = match view.members.iter().find(|member| Some(member.node) == view.leader) {
         Some(leader) => format!("led by {}", leader.name),
@@ -77,7 +77,7 @@ fn members(view: &View) -> String {
     columns(&rows)
 }
 
-/// How many more voters may fail.
+/// Describes how many more voters can fail without losing the quorum.
 fn tolerance(view: &View) -> String {
     match view.may_fail {
         None => "Fewer than a majority of the voters can be reached: commands wait.".to_owned(),
@@ -92,7 +92,7 @@ fn role(member: &MemberView, leader: Option<u64>) -> &'static str {
         (None, _) => "UNREACHABLE",
         (Some(_), Some(_)) => "PARKED",
         (Some(Role::Leader), None) if leader == Some(member.node) => "leader",
-        // It has not heard yet that nobody follows it any more.
+        // The node has not yet learned that it lost leadership.
         (Some(Role::Leader), None) => "was leader",
         (Some(Role::Candidate), None) => "candidate",
         (Some(Role::Learner), None) => "learner",

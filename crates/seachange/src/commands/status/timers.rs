@@ -1,4 +1,4 @@
-//! The timers' part of `seachange status`.
+//! The timer section of `seachange status`.
 
 use client::Admin;
 use client::wire::{FailedTimers, StatusDetails, TimerBacklog};

@@ -12,30 +12,30 @@ use crate::connection::{self, ask_status, explain};
 use crate::doctor::{self, ELECTIONS_MAX};
 use crate::output::grouped;
 
-/// Entries by which a member may lag behind without a word: as many as a node that calls itself ready may.
+/// Lag, in entries, above which a member is reported. The readiness check uses the same limit.
 const LAG_MAX: u64 = 10_000;
-/// By how much a clock may be off without a word, as in `doctor`.
+/// Clock skew above which a member is reported. `doctor` uses the same limit.
 const CLOCK_OFF_MS_MAX: u64 = 5_000;
 /// Timeout for requests that the cluster forwards to its successor.
 const FORWARDED_MAX: Duration = Duration::from_secs(3);
 
-/// A cluster as its members tell it, each asked at its own address.
+/// The state of a cluster, assembled by querying each member directly.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct View {
-    /// Whether nothing is wrong.
+    /// Whether the cluster is healthy.
     pub ok: bool,
-    /// What is wrong, a sentence each.
+    /// The cluster's problems, one sentence each.
     pub wrongs: Vec<String>,
     pub cluster: String,
     pub level: u16,
-    /// Known faults that stay until the level is raised, a sentence each: no trouble of today's.
+    /// Known faults that remain until the level is raised, one sentence each. They do not make the cluster unhealthy.
     pub level_faults: Vec<String>,
     pub term: u64,
     pub leader: Option<u64>,
     pub leader_http: Option<String>,
-    /// Elections in the last ten minutes, as the member says that saw most.
+    /// Number of elections in the last ten minutes. This is the maximum over all members.
     pub elections: u64,
-    /// Milliseconds by which log time is ahead of the clocks, as the member says that sees most.
+    /// Milliseconds by which log time is ahead of the clocks. This is the maximum over all members.
     pub log_ahead_ms: u64,
     #[serde(flatten)]
     pub timers: Timers,
@@ -43,22 +43,22 @@ pub(super) struct View {
     pub committed: u64,
     pub members: Vec<MemberView>,
     pub applications: Vec<ApplicationView>,
-    /// Changes that have not ended.
+    /// Changes in progress.
     pub changes: Vec<ChangeRecord>,
-    /// How many more voters may fail before commands wait; none: they wait now.
+    /// Number of additional voters that can fail without losing the quorum, or `None` if there is no quorum.
     pub may_fail: Option<usize>,
-    /// Connections of the client protocol to any member, by the client's release.
+    /// Number of client protocol connections to all members, by client release.
     pub clients: BTreeMap<String, u64>,
-    /// What `seachange roll` has done so far, if it is under way.
+    /// Progress of `seachange roll`, if a rolling restart is in progress.
     pub roll: Option<RollView>,
-    /// Where the cluster serves that has taken over from this one, if one has.
+    /// Addresses of the successor cluster, if another cluster has taken over.
     pub served_at: Vec<String>,
-    /// What members know to be wrong with the cluster's data; it stands among the wrongs.
+    /// Problems with the cluster's data that members report. They are also included in `wrongs`.
     #[serde(skip)]
     pub troubles: BTreeSet<String>,
 }
 
-/// One member: what the cluster knows of it, and what it says itself.
+/// One member: its membership record and the status that it reports.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(in crate::commands) struct MemberView {
     pub node: u64,
@@ -67,36 +67,36 @@ pub(in crate::commands) struct MemberView {
     pub peer_address: String,
     pub voter: bool,
     pub binary: String,
-    /// Whether it gave an answer at its own address.
+    /// Whether the member responded at its advertised address.
     pub reachable: bool,
-    /// Why it is not ready to serve, if it says so.
+    /// The reason why the member is not ready to serve, if any.
     pub not_ready: Option<String>,
-    /// Why not, if not.
+    /// The reason why the member is unreachable, if it is.
     pub error: Option<String>,
-    /// What follows is its own answer; none where there is none.
+    /// This and the following fields come from the member's own response, and are `None` if it is unreachable.
     pub role: Option<Role>,
     pub last: Option<u64>,
     pub committed: Option<u64>,
     pub applied: Option<u64>,
-    /// Entries that are committed in the cluster and not yet applied by it.
+    /// Number of entries that are committed in the cluster but not yet applied by this member.
     pub lag: Option<u64>,
     pub digest: Option<String>,
     pub parked: Option<String>,
-    /// Why it takes no commands while it leads, or would take none.
+    /// The reason why the member rejects commands as leader, or would if it were the leader.
     pub refuses: Option<String>,
-    /// Milliseconds between its clock and what most voters' clocks show.
+    /// Offset of the member's clock from the clocks of most voters, in milliseconds.
     pub clock_off_ms: Option<u64>,
-    /// Milliseconds since its process began.
+    /// Uptime of the member's process, in milliseconds.
     pub process_ms: Option<u64>,
 }
 
-/// A restart of one node after the other.
+/// Progress of a rolling restart.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct RollView {
     pub since_ms: u64,
     /// Names of the members that were restarted.
     pub done: Vec<String>,
-    /// Those of the others.
+    /// Names of the members that have not been restarted yet.
     pub left: Vec<String>,
 }
 
@@ -116,12 +116,12 @@ impl RollView {
     }
 }
 
-/// An application and the version that answers.
+/// An application and its active version.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct ApplicationView {
     pub name: String,
     pub in_force: Option<u32>,
-    /// The change that can still be taken back.
+    /// The change that can still be reverted, if any.
     pub reversible: Option<u64>,
     /// Problems with its rows. They are not among the cluster's problems, which would block `roll`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -129,14 +129,14 @@ pub(super) struct ApplicationView {
 }
 
 impl View {
-    /// Asks whoever answers for the members, and each of them for itself.
+    /// Gets the member list from any node, and then queries each member for its own status.
     ///
     /// # Errors
-    /// Nobody answers.
+    /// No node responded.
     pub async fn gather(admin: &Admin, environment: &Environment) -> anyhow::Result<View> {
         let mut first = admin.status().await.map_err(explain)?;
         let mut asked = ask_all(&first, environment).await;
-        // Whoever was asked first may have been away, and know of other members than the rest.
+        // The first node may have been offline, so its member list may be out of date.
         let known = newest(&first, &asked.0);
         if !known
             .members
@@ -150,7 +150,8 @@ impl View {
         let (answers, mut health) = asked;
         let own = first.members.iter().position(|member| member.node == first.node);
         if let Some(own) = own.filter(|_| health.iter().all(Option::is_none)) {
-            // None answers at the address that it tells, but this one was reached.
+            // No member responds at its advertised address, but this node was reached at the address that the user
+            // gave.
             let ok = admin.ready().await.is_ok();
             health[own] = Some(Health {
                 ok,
@@ -159,7 +160,7 @@ impl View {
             });
         }
         let leader = first.leader_http.as_ref().and_then(|leader| admin.at(leader).ok());
-        // The leader knows the changes first; where there is none, any node's word is good.
+        // The leader has the most recent changes. If it is unavailable, any node will do.
         let source = leader
             .as_ref()
             .filter(|_| leader_answers(&first, &answers))
@@ -188,7 +189,7 @@ impl View {
         Ok(view)
     }
 
-    /// Puts the answers together: one for each member that `first` names, in its order.
+    /// Builds the view from one response per member, in the order of `first.members`.
     pub fn of(
         first: &Status,
         answers: &[Result<Status, String>],
@@ -239,9 +240,10 @@ impl View {
         view
     }
 
-    /// Takes in what each member says of its health, in their order. A node takes the last leader that it has heard of for
-    /// the leader, and a leader itself for one, however long nobody has answered them: there is one only where a node has
-    /// reached it and a majority.
+    /// Merges in each member's health check, given in member order.
+    ///
+    /// A node keeps reporting the last leader that it knew, and an isolated leader keeps reporting itself. The view
+    /// therefore shows a leader only if some node has reached both the leader and a quorum.
     fn confirmed_by(mut self, health: &[Option<Health>]) -> View {
         let leads = |health: &Health| health.leader.unwrap_or(health.ok);
         if !health.iter().flatten().any(leads) {
@@ -318,7 +320,7 @@ impl View {
         wrongs
     }
 
-    /// Members that have applied the same index and do not have the same rows.
+    /// Reports two members that have applied the same index but have different digests, if there are any.
     fn differing(&self) -> Option<String> {
         let answered: Vec<(&MemberView, u64, &str)> = self
             .members
@@ -342,13 +344,14 @@ async fn listings(admin: &Admin) -> Result<(Vec<ApplicationInfo>, Vec<ChangeReco
     Ok((admin.apps().await?.apps, admin.changes().await?.changes))
 }
 
-/// The answers that are of `first`'s cluster, and `first`.
+/// Returns `first` and the responses that come from the same cluster.
 fn heard<'a>(first: &'a Status, answers: &'a [Result<Status, String>]) -> impl Iterator<Item = &'a Status> {
     let own = move |status: &&Status| status.cluster == first.cluster;
     answers.iter().flatten().filter(own).chain([first])
 }
 
-/// How many clients of each release the members have. Whoever was asked first is among those that were asked as members.
+/// Counts client connections by release. `first` is not added separately, because that node is also one of the queried
+/// members.
 fn clients(first: &Status, answers: &[Result<Status, String>]) -> BTreeMap<String, u64> {
     let mut clients = BTreeMap::new();
     let members = answers
@@ -361,7 +364,7 @@ fn clients(first: &Status, answers: &[Result<Status, String>]) -> BTreeMap<Strin
     clients
 }
 
-/// Of answers that differ, the one in the latest term is the one to believe.
+/// Returns the most recent status, which is the one with the highest term.
 fn newest<'a>(first: &'a Status, answers: &'a [Result<Status, String>]) -> &'a Status {
     let newest = heard(first, answers).max_by_key(|status| (status.term, status.leader.is_some(), status.committed));
     newest.unwrap_or(first)
@@ -369,7 +372,7 @@ fn newest<'a>(first: &'a Status, answers: &'a [Result<Status, String>]) -> &'a S
 
 type Answers = (Vec<Result<Status, String>>, Vec<Option<Health>>);
 
-/// What each member says of itself, and whether it is ready.
+/// Queries every member for its status and readiness.
 async fn ask_all(first: &Status, environment: &Environment) -> Answers {
     let asked = first.members.iter().map(|member| async {
         let health = connection::health_of(&member.http_address, environment);
@@ -378,7 +381,7 @@ async fn ask_all(first: &Status, environment: &Environment) -> Answers {
     futures::future::join_all(asked).await.into_iter().unzip()
 }
 
-/// What a member says of itself. One that has just started may not have told the cluster yet where it is.
+/// Queries one member for its status. A member that has just started may not have advertised its address yet.
 async fn ask(member: &Member, first: &Status, environment: &Environment) -> Result<Status, String> {
     if !member.http_address.is_empty() {
         let answer = ask_status(&member.http_address, environment).await;
@@ -431,7 +434,8 @@ impl MemberView {
         }
     }
 
-    /// Returns its problems in a cluster that has this leader. `troubles` of the whole cluster are not repeated.
+    /// Returns the member's problems, given the cluster's leader. The cluster-wide problems in `troubles` are not
+    /// repeated.
     fn wrongs(&self, leader: Option<u64>, troubles: &BTreeSet<String>) -> Vec<String> {
         let name = &self.name;
         if let Some(error) = &self.error {

@@ -1,73 +1,73 @@
-//! What the scene found, as a table for people and as one JSON object.
+//! The results of the scenario, as a table and as a JSON object.
 
 use serde::Serialize;
 
 use super::tally::Findings;
 use crate::output::{columns, grouped};
 
-/// The report of the scene.
+/// The results of the scenario.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// Resources, each with properties.
+    /// Number of resources.
     pub resources: u32,
-    /// Commands whose success a client was told.
+    /// Number of commands that were acknowledged as applied.
     pub acknowledged: u64,
-    /// Resources that are gone, or miss what was acknowledged.
+    /// Number of resources that are missing, or that lack an acknowledged write.
     pub lost: u64,
-    /// Resources that were set more often than asked for.
+    /// Number of resources that were written more often than requested.
     pub doubled: u64,
-    /// Rows of resources that there never were.
+    /// Number of rows that belong to no imported resource.
     pub invented: u64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
-    /// Rows that were moved or copied, each time that they were.
+    /// One record for each time that rows were moved or copied.
     pub moved: Vec<MovedReport>,
-    /// What happened, in order.
+    /// The phases, in order.
     pub phases: Vec<PhaseReport>,
-    /// Whether all nodes gave the same digest at the same index.
+    /// Whether all nodes reported the same digest at the same index.
     pub digests_equal: bool,
-    /// Whether nothing was lost, doubled or unequal, and no request failed.
+    /// Whether all checks passed and no request failed.
     pub ok: bool,
 }
 
-/// Rows that were moved before a version took over.
+/// Statistics for the rows that were moved before a switch.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct MovedReport {
-    /// So many.
+    /// Number of rows moved.
     pub rows: u64,
-    /// In so many seconds.
+    /// Duration of the move.
     pub seconds: f64,
-    /// So many a second.
+    /// Rows moved per second.
     pub per_second: u64,
 }
 
-/// What clients noticed meanwhile.
+/// Throughput and errors seen by the clients during one phase.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct PhaseReport {
-    /// What happened.
+    /// Description of the phase.
     pub what: &'static str,
-    /// How long.
+    /// Duration of the phase.
     pub seconds: f64,
-    /// Acknowledgements a second.
+    /// Acknowledgements per second.
     pub per_second: u64,
-    /// Longest time without one, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
 }
 
 impl Report {
-    /// Takes in what the tally found, and decides whether all is well.
+    /// Stores the findings of the tally, and sets `ok`.
     pub fn conclude(&mut self, findings: Findings) {
         (self.lost, self.doubled, self.invented) = (findings.lost, findings.doubled, findings.invented);
         self.ok = self.wrongs().is_empty();
     }
 
-    /// What is not as it should be, in words.
+    /// Returns a description of each failed check.
     #[must_use]
     pub fn wrongs(&self) -> Vec<String> {
         let counts = [
@@ -86,7 +86,7 @@ impl Report {
         wrongs
     }
 
-    /// The table for people.
+    /// Formats the report as a text table.
     #[must_use]
     pub fn table(&self) -> String {
         let verdict = match self.wrongs().as_slice() {

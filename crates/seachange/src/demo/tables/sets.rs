@@ -1,10 +1,10 @@
-//! Properties of resources, as one client sets them.
+//! The load script that sets properties of resources.
 
 use super::tally::{Set, property_of};
 use crate::demo::load::{Asked, End, Random, Script};
 use crate::demo::resources::{SetProperty, resource_id};
 
-/// What one client sets: its own property, of any resource, to the number of the command.
+/// The script of one client. Each command sets the client's own property of a random resource to the command's number.
 pub struct Sets {
     client: usize,
     resources: u32,
@@ -12,7 +12,7 @@ pub struct Sets {
 }
 
 impl Sets {
-    /// Those of the client of that number, among so many resources.
+    /// Creates the script for client number `client`, which chooses among `resources` resources.
     pub fn new(client: usize, resources: u32) -> Sets {
         Sets {
             client,

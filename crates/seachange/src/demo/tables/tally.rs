@@ -1,49 +1,50 @@
-//! What came of every property that was set, found from outside: what the clients were told is compared with the rows that lie there.
+//! Verifies every property write from the outside, by comparing the outcomes that the clients received with the stored
+//! rows.
 
 use std::collections::HashMap;
 
 use crate::demo::load::End;
 use crate::demo::resources::{Properties, Resource};
 
-/// A property that a client set to the number of its command; each client has one of its own.
+/// One `set` command. Each client sets its own property to the number of the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Set {
     /// The number of the resource.
     pub resource: u32,
-    /// What the client was told.
+    /// The outcome that the client received.
     pub end: End,
 }
 
-/// The property that a client sets.
+/// Returns the name of the property that `client` sets.
 #[must_use]
 pub fn property_of(client: usize) -> String {
     format!("by-{client}")
 }
 
-/// What was found.
+/// Counts of the discrepancies found.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Resources that are gone, or miss what was acknowledged.
+    /// Number of resources that are missing, or that lack an acknowledged write.
     pub lost: u64,
-    /// Resources that were set more often than asked for.
+    /// Number of resources that were written more often than requested.
     pub doubled: u64,
-    /// Rows of resources that there never were.
+    /// Number of rows that belong to no imported resource.
     pub invented: u64,
 }
 
-/// How often a resource was set.
+/// Write counts for one resource.
 #[derive(Debug, Clone, Copy, Default)]
 struct Times {
     acknowledged: u32,
     perhaps: u32,
-    /// In how many of the two tables it was found.
+    /// Number of the two tables in which the resource was found.
     found: u8,
 }
 
-/// What has to lie there.
+/// The expected contents of the tables.
 pub struct Expected {
     resources: Vec<Times>,
-    /// By resource and client: the last value that was acknowledged, and those behind it that may be there.
+    /// By resource and client: the last acknowledged value, and later values whose outcome is unknown.
     values: HashMap<(u32, usize), Values>,
     findings: Findings,
 }
@@ -55,7 +56,7 @@ struct Values {
 }
 
 impl Expected {
-    /// Of so many resources, after what each client has sent, in that order.
+    /// Computes the expected state of `resources` resources from each client's commands, given in the order sent.
     #[must_use]
     pub fn new(resources: u32, sent: &[Vec<Set>]) -> Expected {
         let mut expected = Expected {
@@ -91,7 +92,7 @@ impl Expected {
         }
     }
 
-    /// A row of table `resources`.
+    /// Checks a row of the table `resources`.
     pub fn see_resource(&mut self, number: Option<u32>, found: &Resource) {
         let Some(times) = self.find(number) else {
             return;
@@ -101,7 +102,7 @@ impl Expected {
         self.findings.doubled += u64::from(found.revision > u64::from(most));
     }
 
-    /// A row of table `properties`. The clients are those of so many numbers.
+    /// Checks a row of the table `properties`, given the number of clients.
     pub fn see_properties(&mut self, number: Option<u32>, found: &Properties, clients: usize) {
         if self.find(number).is_none() {
             return;
@@ -135,7 +136,7 @@ impl Expected {
         Some(*times)
     }
 
-    /// What was found, once all rows of both tables were seen.
+    /// Returns the findings. Call it after all rows of both tables have been checked.
     #[must_use]
     pub fn conclude(self) -> Findings {
         let missing = self.resources.iter().filter(|times| times.found < 2).count() as u64;
@@ -156,7 +157,8 @@ mod tests {
         Set { resource, end }
     }
 
-    /// Two clients: one sets resource 0 twice and then perhaps again, the other resource 1.
+    /// Simulates two clients. The first sets resource 0 twice, with an unknown outcome before and after. The second
+    /// sets resource 1 once.
     fn findings(revisions: [u64; 2], by: [&[(&str, &str)]; 2]) -> Findings {
         let acknowledged = End::Acknowledged { index: 1 };
         let sent = [

@@ -1,4 +1,4 @@
-//! What the demo found, as a table for people and as one JSON object.
+//! The results of the demo, as a table and as a JSON object.
 
 use std::time::Duration;
 
@@ -7,144 +7,144 @@ use serde::Serialize;
 use super::tally::Findings;
 use crate::output::{columns, grouped};
 
-/// The report of a demo.
+/// The results of the demo.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// Commands whose success a client was told.
+    /// Number of commands that were acknowledged as applied.
     pub acknowledged: u64,
-    /// Those of them that left no trace.
+    /// Number of acknowledged commands that had no effect.
     pub lost: u64,
-    /// Commands that left their trace more than once.
+    /// Number of commands that were applied more than once.
     pub doubled: u64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves, in the whole run.
+    /// Number of automatic retries by the clients, over the whole run.
     pub retried: u64,
-    /// While the new version was rehearsed.
+    /// Results for the rehearsal of the new version.
     pub rehearsal: RehearsalReport,
-    /// At the switch of the version.
+    /// Results for the version switch.
     pub switch: SwitchReport,
-    /// At the kill of the leader.
+    /// Results for the leader kill.
     pub kill: KillReport,
-    /// While rows were brought into the new shape.
+    /// Results for the conversion of rows to the new shape.
     pub conversion: ConversionReport,
-    /// Where the broken version took the word and was taken back.
+    /// Results for the switch to the broken version and its revert.
     pub revert: RevertReport,
-    /// In steady state.
+    /// Results for the steady state.
     pub steady: SteadyReport,
     /// The sum of all balances.
     pub balance_sum: BalanceSum,
-    /// Whether all nodes gave the same digest at the same index.
+    /// Whether all nodes reported the same digest at the same index.
     pub digests_equal: bool,
-    /// Transfers in the stream that were never sent, were altered, or were reported as not applied.
+    /// Number of transfers in the stream that were never sent, were altered, or were reported as not applied.
     pub invented: u64,
-    /// Transfers with the wrong version's fee.
+    /// Number of transfers with the wrong version's fee.
     pub wrong_fee: u64,
-    /// Accounts whose balance is not what the events make of it.
+    /// Number of accounts whose balance does not match the events.
     pub wrong_balances: u64,
-    /// Acknowledgements a second, over the whole load.
+    /// Acknowledgements per second, over the whole run.
     pub per_second: u64,
-    /// Whether nothing was lost, doubled or unequal, and neither the rehearsal nor the switch nor the revert failed or repeated a
-    /// request.
+    /// Whether all checks passed, and no request failed or was retried during the rehearsal, the switch, the conversion
+    /// or the revert.
     pub ok: bool,
 }
 
-/// While the new version was tried on the transfers, before the switch.
+/// Results for the rehearsal of the new version, before the switch.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct RehearsalReport {
-    /// Commands that were tried.
+    /// Number of commands rehearsed.
     pub commands: u64,
-    /// Those that came out otherwise as was expected.
+    /// Number of commands whose results differed in an expected way.
     pub expected: u64,
-    /// Those that came out otherwise in another way.
+    /// Number of commands whose results differed unexpectedly.
     pub differed: u64,
-    /// Acknowledgements a second meanwhile.
+    /// Acknowledgements per second during the rehearsal.
     pub per_second: u64,
-    /// Acknowledgements a second before.
+    /// Acknowledgements per second before the rehearsal.
     pub per_second_before: u64,
-    /// Longest time without an acknowledgement, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
 }
 
-/// At the switch.
+/// Results for the version switch.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct SwitchReport {
-    /// The switch entry: the next one ran under the new version.
+    /// Index of the switch entry. The next entry ran under the new version.
     pub index: u64,
-    /// Longest time without an acknowledgement, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
 }
 
-/// At the kill.
+/// Results for the leader kill.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct KillReport {
-    /// Longest time without an acknowledgement, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
 }
 
-/// While the rows that nobody had written since the switch were brought into the new shape.
+/// Results for the background conversion of rows that had not been written since the switch.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ConversionReport {
-    /// Rows that were converted.
+    /// Number of rows converted.
     pub rows: u64,
-    /// Longest time without an acknowledgement, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
 }
 
-/// While a version that traps was brought in and taken back by itself.
+/// Results for the switch to a version that traps, and its automatic revert.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct RevertReport {
-    /// The entry in which it was taken back.
+    /// Index of the entry in which the version was reverted.
     pub index: u64,
-    /// The command of it, counted from 0, on which it trapped and which the version before answered.
+    /// Position in that entry, counted from 0, of the command that trapped. The previous version handled it instead.
     pub command: u64,
-    /// Longest time without an acknowledgement, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
-    /// Errors that a caller saw.
+    /// Number of errors returned to callers.
     pub failed: u64,
-    /// Attempts that the clients repeated by themselves.
+    /// Number of automatic retries by the clients.
     pub retried: u64,
 }
 
-/// In steady state.
+/// Results for the steady state.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct SteadyReport {
-    /// Longest time without an acknowledgement, milliseconds.
+    /// Longest interval without an acknowledgement, in milliseconds.
     pub gap_ms: f64,
 }
 
 /// The sum of all balances, in cents.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BalanceSum {
-    /// After the accounts were opened.
+    /// The sum after the accounts were opened.
     pub before: i64,
-    /// At the end.
+    /// The sum at the end of the run.
     pub after: i64,
 }
 
-/// Milliseconds with one digit after the point.
+/// Converts a duration to milliseconds, rounded to one decimal place.
 #[must_use]
 pub fn gap_ms(gap: Duration) -> f64 {
     (gap.as_secs_f64() * 10_000.0).round() / 10.0
 }
 
-/// So many a second, on the average.
+/// Returns the average rate per second.
 #[must_use]
 pub fn per_second(count: u64, elapsed: Duration) -> u64 {
     let us = elapsed.as_micros().max(1);
@@ -152,7 +152,7 @@ pub fn per_second(count: u64, elapsed: Duration) -> u64 {
 }
 
 impl Report {
-    /// Takes in what the tally found, and decides whether all is well.
+    /// Adds the findings of the tally, and sets `ok`.
     pub fn conclude(&mut self, findings: &Findings) {
         self.lost += findings.lost;
         self.doubled += findings.doubled;
@@ -162,7 +162,7 @@ impl Report {
         self.ok = self.wrongs().is_empty();
     }
 
-    /// What is not as it should be, in words.
+    /// Returns a description of each failed check.
     #[must_use]
     pub fn wrongs(&self) -> Vec<String> {
         let counts = [
@@ -201,7 +201,7 @@ impl Report {
         wrongs
     }
 
-    /// The table for people.
+    /// Formats the report as a text table.
     #[must_use]
     pub fn table(&self) -> String {
         let verdict = match self.wrongs().as_slice() {
@@ -280,7 +280,7 @@ impl Report {
         ])
     }
 
-    /// What clients noticed, and when.
+    /// Formats the latency gaps, errors and retries of each phase.
     fn moments(&self) -> String {
         let gap = |ms: f64| format!("{ms:.1} ms");
         columns(&[

@@ -1,5 +1,5 @@
-//! What came of every transfer, found from outside: what the clients were told is compared with the event stream and
-//! with the accounts, and nothing that the nodes say of themselves is believed.
+//! Verifies every transfer from the outside, by comparing the outcomes that the clients received with the event stream
+//! and the accounts. It does not rely on the nodes' own checks.
 
 use std::collections::BTreeMap;
 
@@ -9,42 +9,42 @@ pub use crate::demo::load::End;
 /// A transfer that a client sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Transfer {
-    /// Number of the account that pays.
+    /// Number of the account to debit.
     pub from: u32,
-    /// Number of the account that is paid.
+    /// Number of the account to credit.
     pub to: u32,
-    /// In cents.
+    /// Amount, in cents.
     pub amount: u32,
-    /// What the client was told.
+    /// The outcome that the client received.
     pub end: End,
 }
 
-/// What was found.
+/// Counts of the discrepancies found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Acknowledged, and not in the event stream.
+    /// Transfers that were acknowledged but are missing from the event stream.
     pub lost: u64,
-    /// More than once in the event stream.
+    /// Transfers that appear more than once in the event stream.
     pub doubled: u64,
-    /// In the event stream, and never sent, or reported to the client as not applied.
+    /// Transfers in the event stream that were never sent, or were reported to the client as not applied.
     pub invented: u64,
-    /// In the event stream with other accounts or another amount than were sent.
+    /// Transfers whose event has different accounts or a different amount than the command.
     pub altered: u64,
-    /// With a fee before the switch, or without one after it.
+    /// Transfers with a fee before the switch, or without a fee after it.
     pub wrong_fee: u64,
-    /// Accounts whose balance is not what the events make of it.
+    /// Accounts whose balance does not match the events.
     pub wrong_balances: u64,
 }
 
 impl Findings {
-    /// Whether all is as it should be.
+    /// Returns whether no discrepancy was found.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         *self == Findings::default()
     }
 }
 
-/// Compares the transfers of each client (by number, in the order sent), the events, and the accounts at the end.
+/// Compares each client's transfers, given in the order sent, with the events and the final accounts.
 #[must_use]
 pub fn compare(
     sent: &[Vec<Transfer>],
@@ -89,7 +89,8 @@ fn check_event(transfer: &Transfer, event: &Transferred, switch_index: u64, find
     findings.altered += u64::from(!same);
     match transfer.end {
         End::Acknowledged { index } => {
-            // The switch entry itself holds no command: what came before it is the old version's, all after it the new's.
+            // The switch entry contains no commands. Earlier entries ran under the old version, and later ones under
+            // the new version.
             let fee = i64::from(index > switch_index);
             findings.wrong_fee += u64::from(event.fee != fee);
         }
@@ -102,7 +103,7 @@ fn wrong_balances(expected: &BTreeMap<String, i64>, accounts: &BTreeMap<String, 
     let mut wrong = 0;
     for (id, balance) in expected {
         let found = accounts.get(id).map(|account| account.balance);
-        // An account that holds nothing and was never opened (the one for fees, before there are any) may be missing.
+        // An account with a zero balance may not exist yet. This applies to the fee account before the first fee.
         wrong += u64::from(found != Some(*balance) && !(found.is_none() && *balance == 0));
     }
     wrong + accounts.keys().filter(|id| !expected.contains_key(*id)).count() as u64

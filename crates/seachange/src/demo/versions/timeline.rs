@@ -1,4 +1,4 @@
-//! What happened when, and what of it the clients noticed.
+//! Records when each phase of the demo began and ended, and computes its effect on the clients.
 
 use environment::Moment;
 
@@ -10,14 +10,14 @@ use super::tally::Transfer;
 use crate::acknowledgements::Window;
 use crate::demo::load::{Counts, End, Sent};
 
-/// A moment with what clients had noticed up to it.
+/// A point in time, with the clients' cumulative counts.
 #[derive(Debug, Clone, Copy)]
 struct Mark {
     at: Moment,
     counts: Counts,
 }
 
-/// The marks of a run, in order. Those that were not yet set stand where the last one does.
+/// The marks of a run, in order. A mark that has not been set yet equals `start`.
 #[derive(Debug)]
 pub struct Timeline {
     start: Mark,
@@ -33,29 +33,28 @@ pub struct Timeline {
     broken_asked: Mark,
     broken_over: Mark,
     end: Mark,
-    /// The switch entry.
+    /// Index of the switch entry.
     pub switch_index: u64,
-    /// Where the broken version was taken back: the entry, and the command of it.
+    /// Index of the entry in which the broken version was reverted, and the position of the command in it.
     pub reverted: (u64, u64),
-    /// What the rehearsal found.
     pub rehearsed: Rehearsed,
-    /// Rows that were brought into the new shape in the background.
+    /// Number of rows converted to the new shape in the background.
     pub rows_converted: u64,
 }
 
-/// What a rehearsal found.
+/// The results of a rehearsal.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Rehearsed {
-    /// Commands.
+    /// Number of commands rehearsed.
     pub commands: u64,
-    /// Those that came out otherwise as was expected.
+    /// Number of commands whose results differed in an expected way.
     pub expected: u64,
-    /// Those that came out otherwise in another way.
+    /// Number of commands whose results differed unexpectedly.
     pub differed: u64,
 }
 
 impl Timeline {
-    /// Begins.
+    /// Creates a timeline that starts at `at`.
     pub fn start(at: Moment, counts: Counts) -> Timeline {
         let mark = Mark { at, counts };
         Timeline {
@@ -79,72 +78,73 @@ impl Timeline {
         }
     }
 
-    /// When it began.
+    /// Returns the start time.
     pub fn started(&self) -> Moment {
         self.start.at
     }
 
-    /// The change is about to be asked for, and its rehearsal with it.
+    /// Marks the time just before the upgrade and its rehearsal are requested.
     pub fn mark_rehearsal_asked(&mut self, at: Moment, counts: Counts) {
         self.rehearsal_asked = Mark { at, counts };
     }
 
-    /// Every node has compiled the new version.
+    /// Marks the time when every node has compiled the new version.
     pub fn mark_rehearsal_begun(&mut self, at: Moment, counts: Counts) {
         self.rehearsal_begun = Mark { at, counts };
     }
 
-    /// The rehearsal has seen enough.
+    /// Marks the time when the rehearsal has passed.
     pub fn mark_rehearsal_over(&mut self, at: Moment, counts: Counts) {
         self.rehearsal_over = Mark { at, counts };
     }
 
-    /// The switch is about to come.
+    /// Marks the time just before the switch.
     pub fn mark_switch_asked(&mut self, at: Moment, counts: Counts) {
         self.switch_asked = Mark { at, counts };
     }
 
-    /// The new version answers, and has for a moment.
+    /// Marks the end of the settling time after the switch.
     pub fn mark_switch_over(&mut self, at: Moment, counts: Counts) {
         self.switch_over = Mark { at, counts };
     }
 
-    /// The leader is about to be killed.
+    /// Marks the time just before the leader is killed.
     pub fn mark_killed(&mut self, at: Moment, counts: Counts) {
         self.killed = Mark { at, counts };
     }
 
-    /// The killed node is back and has caught up.
+    /// Marks the time when the killed node has restarted and caught up.
     pub fn mark_kill_over(&mut self, at: Moment, counts: Counts) {
         self.kill_over = Mark { at, counts };
     }
 
-    /// The new version is about to be kept for good.
+    /// Marks the time just before the upgrade is finalized.
     pub fn mark_kept(&mut self, at: Moment, counts: Counts) {
         self.kept = Mark { at, counts };
     }
 
-    /// All rows have its shape.
+    /// Marks the time when all rows have the new shape.
     pub fn mark_converted(&mut self, at: Moment, counts: Counts) {
         self.converted = Mark { at, counts };
     }
 
-    /// The change to the broken version is about to be asked for.
+    /// Marks the time just before the upgrade to the broken version is requested.
     pub fn mark_broken_asked(&mut self, at: Moment, counts: Counts) {
         self.broken_asked = Mark { at, counts };
     }
 
-    /// The broken version was taken back, and has been for a moment.
+    /// Marks the end of the settling time after the revert.
     pub fn mark_broken_over(&mut self, at: Moment, counts: Counts) {
         self.broken_over = Mark { at, counts };
     }
 
-    /// The transfers are about to stop.
+    /// Marks the time just before the transfers stop.
     pub fn mark_end(&mut self, at: Moment, counts: Counts) {
         self.end = Mark { at, counts };
     }
 
-    /// What the clients noticed. What only the nodes can tell is left at its worst.
+    /// Builds a report from the clients' observations. The caller must fill in the fields that depend on the nodes'
+    /// data; until then, `ok` is false.
     pub fn report(&self, sent: &Sent<Transfer>) -> Report {
         let gap = |from: Mark, to: Mark| sent.acknowledged().longest_gap(from.window(to));
         let steady = [

@@ -1,13 +1,13 @@
-//! Transfers between accounts, as one client sends them.
+//! The load script that sends transfers between accounts.
 
 use super::tally::Transfer;
 use crate::demo::ledger::{TransferCommand, account_id, transfer_id};
 use crate::demo::load::{Asked, End, Random, Script};
 
-/// Cents of one transfer at most.
+/// Maximum amount of one transfer, in cents.
 const AMOUNT_MAX: u32 = 100;
 
-/// The transfers of one client.
+/// The script of one client.
 pub struct Transfers {
     client: usize,
     accounts: u32,
@@ -15,7 +15,7 @@ pub struct Transfers {
 }
 
 impl Transfers {
-    /// Those of the client of that number, between so many accounts.
+    /// Creates the script for client number `client`, which chooses among `accounts` accounts.
     pub fn new(client: usize, accounts: u32) -> Transfers {
         Transfers {
             client,
@@ -29,7 +29,7 @@ impl Script for Transfers {
     type Sent = Transfer;
     const APPLICATION: &'static str = "ledger";
 
-    /// Two accounts and an amount. Its end is filled in once it is known; until then nothing is claimed of it.
+    /// Chooses two distinct accounts and an amount. The outcome is recorded as unknown until the reply arrives.
     fn next(&mut self, number: usize) -> Asked<Transfer> {
         let from = self.random.below(self.accounts);
         let to = (from + 1 + self.random.below(self.accounts - 1)) % self.accounts;

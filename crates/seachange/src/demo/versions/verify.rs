@@ -1,4 +1,4 @@
-//! What lies on the nodes at the end, read over HTTP as anybody could.
+//! Reads the cluster's final state through the public HTTP API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use crate::demo::each_row;
 use crate::demo::ledger::{Account, Transferred};
 use crate::local_cluster::LocalCluster;
 
-/// What lies on the nodes.
+/// The cluster's final state.
 pub struct Found {
     /// Every event of `ledger.transfers`.
     pub events: Vec<Transferred>,
     /// Every account.
     pub accounts: BTreeMap<String, Account>,
-    /// Whether all nodes give the same digest at the same index.
+    /// Whether all nodes report the same digest at the same index.
     pub digests_equal: bool,
 }
 
-/// Waits until the nodes have come to the same index, compares them, and reads stream and accounts from the last of
-/// them: any must have the same.
+/// Waits until all nodes have applied the same index, and compares their digests. Then reads the stream and the
+/// accounts from the last node, since all nodes must have the same data.
 pub async fn look(cluster: &LocalCluster, limit: Duration, environment: &Environment) -> anyhow::Result<Found> {
     let statuses = cluster.wait_until_equal(0, limit).await?;
     let digests_equal = statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest);
@@ -37,7 +37,7 @@ pub async fn look(cluster: &LocalCluster, limit: Duration, environment: &Environ
     })
 }
 
-/// The sum of all balances, in cents.
+/// Returns the sum of all balances, in cents.
 pub async fn balance_sum(addresses: &[String], environment: &Environment) -> anyhow::Result<i64> {
     let admin = admin_at(addresses, environment)?;
     let accounts = accounts(&admin).await?;

@@ -1,13 +1,13 @@
-//! Counters that can be added to: a beginning for an application of your own.
+//! Named counters: a starting point for your own application.
 
 use sdk::{Application, Command, Context, Query, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 
-/// The application. It has no fields: what is to be remembered stands in tables.
+/// The application. It has no fields, because all state is stored in tables.
 pub struct Counters;
 sdk::export!(Counters);
 
-/// A document of table `counters`, under the counter's name.
+/// A document in the table `counters`, keyed by the counter's name.
 #[derive(Default, Serialize, Deserialize)]
 struct Counter {
     value: i64,
@@ -28,7 +28,7 @@ struct Added<'a> {
     value: i64,
 }
 
-/// Answer to query `sum`.
+/// Reply to the query `sum`.
 #[derive(Default, Serialize)]
 struct Sum {
     counters: usize,
@@ -51,11 +51,11 @@ impl Application for Counters {
     }
 }
 
-/// Replies with the counter as it is now.
+/// Adds to a counter, and replies with its new value.
 fn add(context: &mut Context<'_>, add: &Add) -> Result<Reply, Refusal> {
     let mut counters = context.table::<Counter>("counters");
     let mut counter = counters.get(&add.counter)?.unwrap_or_default();
-    // A refusal is an answer; a panic would be a trap. Either way, nothing is changed.
+    // A refusal is a normal reply, whereas a panic would be a trap. In both cases, the command has no effect.
     counter.value = counter
         .value
         .checked_add(add.by)

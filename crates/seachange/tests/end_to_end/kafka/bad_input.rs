@@ -1,4 +1,4 @@
-//! What no client should send, and the limits.
+//! Malformed Kafka requests, and requests that exceed a limit.
 
 use kafka::limits::*;
 use machine::kafka::Code;

@@ -1,4 +1,4 @@
-//! Kafka's protocol, request by request. Real clients run in `testing/kafka`.
+//! Tests of individual Kafka protocol requests. Tests with real clients are in `testing/kafka`.
 
 mod bad_input;
 mod permissions;
@@ -18,7 +18,7 @@ use crate::binary::{CommandLine, program, start_cluster};
 
 pub const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];
 
-/// A cluster with a topic `t` that keeps everything, and a connection to its leader.
+/// Starts a cluster with a topic `t` that has unlimited retention, and connects to its leader.
 async fn start(nodes: usize) -> (LocalCluster, CommandLine, Connection) {
     let cluster = start_cluster(program(), nodes, &PORT, &environment::real::environment()).await;
     let line = CommandLine::of(&cluster);
@@ -49,7 +49,7 @@ impl Connection {
         Connection(environment::real::environment().network.connect(address).await.unwrap())
     }
 
-    /// Once that has its address in the log.
+    /// Connects to the leader, once its Kafka address is recorded in the log.
     async fn to_leader(cluster: &LocalCluster) -> Connection {
         loop {
             let node = cluster.leader().await.unwrap();
@@ -61,7 +61,7 @@ impl Connection {
         }
     }
 
-    /// The next frame; none where the node closes the connection.
+    /// Sends raw bytes, and returns the next frame, or `None` if the node closes the connection.
     async fn say(&mut self, bytes: &[u8]) -> Option<Bytes> {
         self.0.write_all(bytes).await.ok()?;
         let mut frame = vec![0; self.0.read_u32().await.ok()? as usize];
@@ -108,7 +108,7 @@ fn fetch(topic: &str, offset: i64) -> Fetch {
     }
 }
 
-/// Keys and values, a millisecond apart from `time` on.
+/// Encodes a batch of key-value records, with timestamps one millisecond apart starting at `time`.
 fn batch_of(records: &[(&str, &str)], time: u64, sequenced: Option<Sequenced>) -> Bytes {
     let records = (0..).zip(records).map(|(place, (key, value))| {
         let [key, value] = [key, value].map(|text| Some(text.to_string().into()));
@@ -125,7 +125,7 @@ fn batch_of(records: &[(&str, &str)], time: u64, sequenced: Option<Sequenced>) -
     batch::encode(&records.collect::<Vec<_>>(), sequenced)
 }
 
-/// Each record as its offset and its value.
+/// Formats each fetched record as its offset and its value.
 fn values(mut fetched: FetchedPartition) -> Vec<String> {
     let mut values = Vec::new();
     while !fetched.batches.is_empty() {

@@ -1,4 +1,4 @@
-//! Write grants per collection apply to records that are commands.
+//! Per-collection write grants also apply to Kafka records that are commands.
 
 use machine::kafka::Code;
 use serde_json::{Value, json};

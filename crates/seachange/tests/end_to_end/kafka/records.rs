@@ -1,4 +1,4 @@
-//! Records are written once, and read at any node.
+//! Kafka records are written exactly once, and can be read from any node.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn a_retry_at_the_next_leader_is_no_second_batch_and_all_nodes_hold_the_sa
         ["0 a", "1 b", "2 a", "3 b"]
     );
     assert_eq!(values(follower.fetch(&fetch("c", 1)).await), ["3 b"]);
-    // Snapshots and replay know all of it.
+    // Snapshots and replay also cover the topics.
     line.ok(&["verify"]);
     assert!(
         line.ok(&[

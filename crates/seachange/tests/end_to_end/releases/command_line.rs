@@ -1,4 +1,4 @@
-//! The command line of each release with a node of this version, and the other way round.
+//! The CLI of each release against a node of this version, and vice versa.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! Raising the level of a cluster that a released binary founded.
+//! Raising the level of a cluster that was created by a released binary.
 
 use std::path::Path;
 use std::process::Command;
@@ -75,7 +75,8 @@ async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environme
     assert!(line.fails(1, &["level", "raise"]).contains(&reason));
 }
 
-/// Holds the level, takes the leader to `old` and back, and releases the level. Returns when it can be raised.
+/// Holds the level, rolls the leader back to `old` and forward again, and releases the level. Returns once it can be
+/// raised.
 async fn assert_hold_survives_rollback(cluster: &mut LocalCluster, environment: &Environment, old: &Path) {
     let line = CommandLine::of(cluster);
     let can_rise = || line.run(&["level", "raise", "--dry-run"]).code == 0;

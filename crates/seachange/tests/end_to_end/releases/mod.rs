@@ -1,4 +1,4 @@
-//! This version together with the released binaries, which `cargo xtask releases` provides.
+//! Compatibility of this version with the released binaries, which `cargo xtask releases` provides.
 
 mod command_line;
 mod levels;
@@ -60,14 +60,14 @@ fn open_account(binary: &Path, cluster: &LocalCluster, id: &str) {
     ok(binary, cluster, &["send", "ledger", "open", &payload]);
 }
 
-/// Stops a node as its operator would, and starts it as another binary.
+/// Stops a node gracefully, and restarts it with another binary.
 async fn replace(cluster: &mut LocalCluster, node: usize, binary: &Path) {
     assert!(cluster.stop_node(node).await.unwrap().success());
     cluster.set_program(node, binary);
     cluster.restart(node).await.unwrap();
 }
 
-/// Whether that is so before long.
+/// Returns whether the condition becomes true within `SETTLE_MAX`.
 async fn comes(environment: &Environment, is_so: impl Fn() -> bool) -> bool {
     let waited = environment::timeout(environment, SETTLE_MAX, async {
         while !is_so() {

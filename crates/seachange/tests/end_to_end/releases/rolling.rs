@@ -44,7 +44,7 @@ async fn upgrade_under_load(release: Release) {
     for (number, order) in ORDERS.into_iter().enumerate() {
         let mut cluster = start_cluster(&old, 3, &[], &environment).await;
         install(&old, &cluster, "flights-1");
-        // Clients of both releases, in turn.
+        // Alternate between the clients of the two releases.
         let client = [&*old, program()][number % 2];
         let sender = Command::new(client)
             .args(["send", "flights", "flight", "--json", "--timeout", "60", "--file"])
@@ -54,7 +54,7 @@ async fn upgrade_under_load(release: Release) {
             .spawn()
             .unwrap();
         replace(&mut cluster, order[0], program()).await;
-        // Half-way an application is installed, by the other release's command line.
+        // Halfway through, the other release's CLI installs an application.
         install([program(), &*old][number % 2], &cluster, "ledger-1");
         replace(&mut cluster, order[1], program()).await;
         let leader = cluster.leader().await.unwrap();
@@ -130,7 +130,7 @@ async fn a_cluster_of_the_first_release_is_upgraded_and_secured_and_no_request_f
     let certificates = Certificates::new();
     let plain = Load::start(&cluster, environment.clone(), "plain");
     plain.goes_on().await;
-    // One restart of each node brings the binary and the certificate.
+    // A single restart of each node switches the binary and adds the certificate.
     for node in 0..3 {
         cluster.add_flags(node, certificates.flags());
         replace(&mut cluster, node, program()).await;

@@ -1,4 +1,4 @@
-//! One file: its bytes in the page cache, and what the disk holds where that differs.
+//! The content of one file: its bytes in the page cache, and the on-disk bytes where they differ.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

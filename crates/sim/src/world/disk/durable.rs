@@ -41,7 +41,7 @@ impl Durable<'_> {
         self.0.names_version
     }
 
-    /// Returns bytes of a file; fewer at its end.
+    /// Returns the durable bytes of a file in `range`. The result is shorter if the file ends within the range.
     #[must_use]
     pub fn read(&self, file: u64, range: Range<usize>) -> Cow<'_, [u8]> {
         let content = self.0.image.files.get(&file);

@@ -108,7 +108,7 @@ struct State {
     /// The time until which no sync of such a file ends.
     stalls: BTreeMap<FileKind, Nanos>,
     awaited: Option<SyncOutcome>,
-    /// Held by a life.
+    /// The file locks of the running process.
     locks: BTreeMap<PathBuf, u64>,
     bytes_max: u64,
     /// The power fails at the write or sync that counts this down to zero.
@@ -180,12 +180,12 @@ impl SimDisk {
         state.dies_in = None;
     }
 
-    /// Makes the power fail just before the write or sync of that number, counted from now.
+    /// Makes the power fail just before the given write or sync, counted from now.
     pub fn die_in(&self, operations: u64) {
         self.state.lock().dies_in = Some(operations);
     }
 
-    /// Returns whether that has happened since the last call.
+    /// Returns whether a scheduled power failure has occurred since the last call.
     #[must_use]
     pub fn take_death(&self) -> bool {
         std::mem::take(&mut self.state.lock().died)
@@ -234,7 +234,7 @@ impl SimDisk {
             .collect();
         let (path, file) = dice.pick(&candidates)?;
         let content = image.files.get_mut(file)?;
-        // Not in the preallocated zeros.
+        // Avoid the preallocated zeros at the end of the file.
         let used = content.bytes.iter().rposition(|byte| *byte != 0)? + 1;
         let at = usize::try_from(dice.below(used as u64)).ok()?;
         content.bytes[at] ^= 1 << dice.below(8);
@@ -286,7 +286,7 @@ impl State {
         full.unwrap_or_else(|| self.bytes_max.saturating_sub(self.used()))
     }
 
-    /// Takes the space by which a file grows.
+    /// Reserves the space by which a file grows, or fails with `StorageFull`.
     fn allocate(&mut self, grows: u64) -> io::Result<()> {
         if grows == 0 {
             return Ok(());

@@ -141,7 +141,7 @@ impl Names {
         self.durable = self.current.clone();
     }
 
-    /// Keeps or reverts each unsynced change at random. A directory that is lost takes its content with it.
+    /// Keeps or reverts each unsynced change at random. If a directory is lost, so are its contents.
     pub fn lose_power(&mut self, dice: &mut Dice) {
         let paths: BTreeSet<PathBuf> = self.current.keys().chain(self.durable.keys()).cloned().collect();
         let current = std::mem::take(&mut self.current);

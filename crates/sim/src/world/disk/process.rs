@@ -1,4 +1,4 @@
-//! A disk as one process uses it.
+//! The `Disk` implementation that a simulated process uses.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! One connection: two ways, each a row of pieces that fly and a row of those that have arrived.
+//! One TCP connection. Each direction has a queue of packets in flight and a queue of received data.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -11,15 +11,16 @@ use super::tap::{self, Tap};
 use super::{ConnectionId, Direction, Farewell, Host, SimNetwork, State};
 use crate::world::{LifeId, MILLISECOND, Nanos, SECOND, World};
 
-/// Bytes that may be under way, or unread, one way.
+/// The maximum number of bytes that can be in flight or unread in one direction.
 pub const WINDOW: usize = 256 << 10;
-/// A sender that gets nowhere for so long gives up (the user timeout that nodes ask their system for).
+/// The time without progress after which a sender resets the connection. It matches the TCP user timeout that nodes
+/// configure.
 const GIVE_UP: Nanos = 20 * SECOND;
-/// A sender tries again this often.
+/// The base interval between retransmissions on a blocked link.
 const TRY_AGAIN: Nanos = 250 * MILLISECOND;
-/// The system asks the other side of a quiet connection for a sign after so long.
+/// The idle time after which a host sends a keepalive probe.
 const QUIET: Nanos = 10 * SECOND;
-/// Bytes of a connection that are remembered, to be repeated.
+/// The maximum number of bytes per connection that are recorded for replay.
 const REMEMBERED_BYTES: usize = 64 << 10;
 const COMMAND_BY_HTTP: &[u8] = b"POST /v1/apps/";
 /// The kind of frame in which a node forwards such a command.
@@ -35,17 +36,17 @@ pub enum Piece {
 pub struct Way {
     pub flying: VecDeque<(Nanos, Piece)>,
     pub arrived: VecDeque<Bytes>,
-    /// Bytes in both.
+    /// The total number of bytes in `flying` and `arrived`.
     pub bytes: usize,
     pub ended: bool,
     pub reset: bool,
-    /// The writing side will write no more.
+    /// Whether the writer has shut down this direction.
     pub shut: bool,
     pub reader: Option<Waker>,
     pub writer: Option<Waker>,
-    /// The first piece has not come through since then.
+    /// The time since which the first packet has been undeliverable.
     stuck_since: Option<Nanos>,
-    /// The first piece will be looked at.
+    /// Whether a delivery attempt for the first packet is scheduled.
     scheduled: bool,
 }
 
@@ -58,18 +59,18 @@ impl Way {
 
 pub struct Side {
     pub host: Host,
-    /// Whose it is; none: that life has ended, or has closed it.
+    /// The incarnation that owns this side. `None` if it has ended or has closed the connection.
     pub life: Option<LifeId>,
 }
 
 pub struct Connection {
     pub client: Side,
     pub server: Side,
-    /// Where it was connected to.
+    /// The address to which the client connected.
     pub address: SocketAddr,
     pub ways: [Way; 2],
     pub hangs: bool,
-    /// One side has lost power, and has not told the other.
+    /// Whether one side lost power without notifying the other.
     pub is_abandoned: bool,
     /// The first bytes that the client sent.
     pub sent: Vec<u8>,
@@ -94,7 +95,7 @@ impl Connection {
         (self.client.host, self.server.host)
     }
 
-    /// From and to.
+    /// Returns the sending and the receiving host for a direction.
     pub fn ends(&self, direction: Direction) -> (Host, Host) {
         match direction {
             Direction::Out => (self.client.host, self.server.host),
@@ -120,15 +121,15 @@ impl Connection {
         self.sent.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 
-    /// Whether all that the client has sent is remembered, and may come twice: a command by HTTP belongs to no session,
-    /// and nothing tells its repetition from another one.
+    /// Returns whether everything that the client sent was recorded and is safe to replay. A command sent over HTTP has
+    /// no session, so the server cannot distinguish its replay from a new command.
     pub fn may_repeat(&self) -> bool {
         let mut words = self.sent.windows(COMMAND_BY_HTTP.len());
         let is_safe = !words.any(|word| word == COMMAND_BY_HTTP) && !has_frame(&self.sent, COMMAND_PASSED_ON);
         is_safe && !self.sent.is_empty() && self.sent.len() < REMEMBERED_BYTES
     }
 
-    /// Neither side can use it any more.
+    /// Resets the connection in both directions.
     pub fn break_off(&mut self, wakers: &mut Vec<Waker>) {
         for way in &mut self.ways {
             way.reset = true;
@@ -138,7 +139,8 @@ impl Connection {
     }
 }
 
-/// Whether one of the frames between nodes is of that kind. A frame: its length, a checksum, its kind, and the rest.
+/// Returns whether `sent` contains a peer frame of the given kind. A frame consists of its length, a checksum, its kind
+/// and a body.
 fn has_frame(sent: &[u8], wanted: u8) -> bool {
     let mut left = sent.strip_prefix(tap::MAGIC).unwrap_or_default();
     while let [a, b, c, d, _, _, _, _, kind, ..] = left {
@@ -152,7 +154,7 @@ fn has_frame(sent: &[u8], wanted: u8) -> bool {
 }
 
 impl State {
-    /// Sends a piece behind those that fly already.
+    /// Queues a packet after those that are already in flight.
     pub fn send(&mut self, world: &World, id: ConnectionId, direction: Direction, piece: Piece) {
         let Some(connection) = self.connections.get(&id) else {
             return;
@@ -178,7 +180,7 @@ impl State {
         way.flying.push_back((at, piece));
     }
 
-    /// One life leaves a connection with its end.
+    /// Closes the sides of a connection that belong to an incarnation that has ended.
     pub fn leave(
         &mut self,
         world: &World,
@@ -200,7 +202,7 @@ impl State {
             way.wake(wakers);
             match farewell {
                 Farewell::Reset => self.send(world, id, direction, Piece::Reset),
-                // What it had sent may still come; nothing follows.
+                // Packets that are already in flight may still arrive.
                 Farewell::Silence => connection.is_abandoned = true,
             }
         }
@@ -215,7 +217,7 @@ impl State {
 }
 
 impl SimNetwork {
-    /// Sees to it that the first piece of a way is looked at when it is due.
+    /// Schedules a delivery attempt for the first packet in one direction, unless one is already scheduled.
     pub(super) fn schedule(&self, id: ConnectionId, direction: Direction) {
         let mut state = self.state.lock();
         let Some(connection) = state.connections.get_mut(&id) else {
@@ -240,7 +242,7 @@ impl SimNetwork {
         }
     }
 
-    /// The first piece of a way is due: it comes through, or is tried again later.
+    /// Attempts to deliver the first packet in one direction. If that fails, schedules a retry.
     fn arrive(&self, id: ConnectionId, direction: Direction) {
         let now = self.world.now();
         let mut wakers = Vec::new();
@@ -254,11 +256,12 @@ impl SimNetwork {
         }
         wakers.into_iter().for_each(Waker::wake);
         self.schedule(id, direction);
-        // What the machine of a life that has ended answers.
+        // The receiving host may have queued a response for a process that has ended.
         self.schedule(id, direction.reverse());
     }
 
-    /// The machine of one side is gone: after a while the other side's asks for a sign.
+    /// Simulates TCP keepalive for a host that went down: after the idle time, resets the connections that it left
+    /// behind.
     pub fn ask_for_signs(&self, host: Host) {
         let network = self.clone();
         self.world.call_at(self.world.now() + QUIET, move |_| {
@@ -314,7 +317,7 @@ impl State {
         };
         let mut came = Bytes::new();
         match piece {
-            // Nobody is there to read it: its machine says so.
+            // The receiving process is gone, so its host resets the connection.
             Piece::Data(_) | Piece::End if gone => connection.break_off(wakers),
             Piece::Data(data) => {
                 came = data.clone();

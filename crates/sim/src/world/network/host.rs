@@ -1,4 +1,4 @@
-//! The network as one life on one host has it.
+//! The `Network` implementation that a simulated process uses.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,10 +14,10 @@ use super::stream::SimStream;
 use super::{ConnectionId, Direction, Host, Listening, SimNetwork};
 use crate::world::{LifeId, Nanos, SECOND};
 
-/// A system tries so long to connect.
+/// The timeout for establishing a connection.
 const CONNECT_MAX: Nanos = 60 * SECOND;
 
-/// The network as one life on one host has it.
+/// One process's handle to the network.
 #[derive(Clone)]
 pub struct HostNetwork {
     network: SimNetwork,
@@ -27,7 +27,7 @@ pub struct HostNetwork {
 }
 
 impl HostNetwork {
-    /// For a life on a host.
+    /// Creates the handle for an incarnation on a host.
     #[must_use]
     pub fn new(network: SimNetwork, host: Host, life: LifeId, ended: Arc<AtomicBool>) -> HostNetwork {
         HostNetwork {
@@ -104,7 +104,7 @@ impl HostNetwork {
         }
     }
 
-    /// The other machine answers.
+    /// Handles a connection request at the server's host: adds the connection to the listener's backlog, or refuses it.
     fn open(&self, address: SocketAddr, host: Host) -> io::Result<ConnectionId> {
         let mut state = self.network.state.lock();
         let is_open = !state.shut.contains(&address);
@@ -140,8 +140,8 @@ impl super::State {
 }
 
 impl SimNetwork {
-    /// Sends once more, on a connection of its own, all that a client has sent on one of those that lead to a port of a
-    /// host: messages come twice, and long after they were sent. Gives how many bytes.
+    /// Picks a connection to `port` of `host`, and replays everything that its client sent on a new connection. The
+    /// server thus receives duplicates long after the originals. Returns the number of bytes replayed.
     pub fn repeat(&self, host: Host, port: u16) -> usize {
         let address = host.address(port);
         let mut state = self.state.lock();
@@ -223,7 +223,7 @@ impl SimListener {
             .get(&id)
             .map_or(self.here.host, |connection| connection.client.host);
         drop(state);
-        // Its port is nobody's business.
+        // The client's port is irrelevant, so it is a constant.
         Poll::Ready(Ok((self.here.stream(id, Direction::Back), from.address(1024))))
     }
 }

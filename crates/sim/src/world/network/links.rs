@@ -2,22 +2,22 @@ use super::connection::Connection;
 use super::{Host, State};
 use crate::world::{MICROSECOND, MILLISECOND, Nanos};
 
-/// One way between two hosts.
+/// The properties of the link from one host to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Link {
-    /// Nothing comes through.
+    /// Whether all traffic is blocked.
     pub cut: bool,
-    /// Entries of the log do not come through; votes, heartbeats and all else do.
+    /// Whether log entries are blocked. Votes, heartbeats and other messages still arrive.
     pub withholds: bool,
-    /// What it takes at least.
+    /// The minimum one-way delay.
     pub latency: Nanos,
     /// Additional delay of the responses on append streams. Other connections are not affected.
     pub ack_delay: Nanos,
-    /// What it may take beyond that.
+    /// The maximum random delay in addition to `latency`.
     pub jitter: Nanos,
-    /// How many pieces in a thousand are lost, and sent again later.
+    /// The number of packets per thousand that are dropped and retransmitted later.
     pub loss_per_mille: u64,
-    /// Nanoseconds for each byte.
+    /// The transmission time per byte.
     pub byte_time: Nanos,
 }
 
@@ -35,7 +35,7 @@ impl Default for Link {
     }
 }
 
-/// The first wait of a sender for the acknowledgement of a piece; it doubles with each that is lost.
+/// The initial retransmission timeout. It doubles with each further loss.
 const RESEND: Nanos = 200 * MILLISECOND;
 
 impl State {
@@ -43,7 +43,7 @@ impl State {
         self.links.get(&(from, to)).copied().unwrap_or_default()
     }
 
-    /// What one piece takes from one host to another, when nothing is lost.
+    /// Returns the transit time of one packet, assuming that it is not dropped.
     pub(super) fn travel(&mut self, from: Host, to: Host, bytes: usize) -> Nanos {
         if from == to {
             return 5 * MICROSECOND;
@@ -52,7 +52,7 @@ impl State {
         link.latency + self.dice.below(link.jitter + 1) + link.byte_time * bytes as Nanos
     }
 
-    /// How much later a piece comes because the link loses some.
+    /// Decides at random whether the link drops a packet. If it does, returns the retransmission delay.
     pub(super) fn resend(&mut self, from: Host, to: Host) -> Option<Nanos> {
         let link = self.link(from, to);
         if link.loss_per_mille == 0 || !self.dice.per_mille(link.loss_per_mille) {
@@ -69,12 +69,12 @@ impl State {
         self.dark.contains(&host)
     }
 
-    /// Whether a piece comes through now.
+    /// Returns whether a packet can currently travel from one host to another.
     pub(super) fn passes(&self, from: Host, to: Host) -> bool {
         !self.link(from, to).cut && !self.is_dark(from) && !self.is_dark(to)
     }
 
-    /// Whether a piece of a connection is held back because that leads entries over a link that withholds them.
+    /// Returns whether the connection is an append stream on a link that blocks log entries.
     pub(super) fn withholds(&self, connection: &Connection) -> bool {
         let (from, to) = connection.hosts();
         self.link(from, to).withholds && connection.tap.is_append_stream()

@@ -1,8 +1,8 @@
-//! Simulated TCP: connections of bytes in order, between hosts whose links delay, lose, cut, hang and repeat.
+//! Simulated TCP: ordered byte streams between hosts, over links that can delay, drop, block, stall or replay traffic.
 //!
-//! As on a real network, what a link loses is sent again and so comes late, with all that stands behind it; a connection
-//! that gets nowhere for long ends with an error; a process that is killed resets its connections, and a machine that is
-//! gone says nothing.
+//! As on a real network, a dropped packet is retransmitted, which delays it and all data after it. A connection that
+//! makes no progress for long enough fails. A killed process resets its connections, whereas a machine that loses power
+//! sends nothing.
 
 mod connection;
 mod host;
@@ -23,12 +23,12 @@ pub use host::HostNetwork;
 pub use links::Link;
 pub use tap::Message;
 
-/// A machine: the last number of its address.
+/// A machine, identified by the last octet of its IP address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Host(pub u8);
 
 impl Host {
-    /// Its address.
+    /// Returns the host's socket address for `port`.
     #[must_use]
     pub fn address(self, port: u16) -> SocketAddr {
         SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, self.0)), port)
@@ -42,12 +42,12 @@ impl Host {
     }
 }
 
-/// One way of a connection.
+/// One direction of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// From the side that connected.
+    /// From the client, which opened the connection, to the server.
     Out,
-    /// To it.
+    /// From the server to the client.
     Back,
 }
 
@@ -72,18 +72,18 @@ struct ConnectionId(u64);
 
 struct Listening {
     life: LifeId,
-    /// Tells it from an earlier one at the same address.
+    /// Distinguishes this listener from an earlier one at the same address.
     number: u64,
     backlog: Vec<ConnectionId>,
     waker: Option<Waker>,
 }
 
-/// How a life's connections end with it.
+/// The way in which connections end when their process does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Farewell {
-    /// The machine tells the other sides.
+    /// The host resets the connections.
     Reset,
-    /// The machine is gone: nobody says anything.
+    /// The host is down, so its peers are not notified.
     Silence,
 }
 
@@ -92,9 +92,9 @@ struct State {
     listening: BTreeMap<SocketAddr, Listening>,
     connections: BTreeMap<ConnectionId, Connection>,
     links: BTreeMap<(Host, Host), Link>,
-    /// Machines without power.
+    /// The hosts that have no power.
     dark: Vec<Host>,
-    /// Ports that answer nobody, though the machine does.
+    /// The ports that refuse connections although their host is up.
     shut: BTreeSet<SocketAddr>,
     numbers: u64,
     /// Raft messages that the oracles have not seen yet, with their senders.
@@ -109,7 +109,7 @@ pub struct SimNetwork {
 }
 
 impl SimNetwork {
-    /// A network whose links are all sound.
+    /// Creates a network without faults.
     #[must_use]
     pub fn new(world: &World, dice: Dice) -> SimNetwork {
         SimNetwork {
@@ -138,7 +138,7 @@ impl SimNetwork {
         change(self.state.lock().links.entry((from, to)).or_default());
     }
 
-    /// Makes all links sound again, and lets what hangs go on.
+    /// Clears all link faults, unblocks all ports and resumes stalled connections.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.links.clear();
@@ -158,7 +158,7 @@ impl SimNetwork {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// From now on a port answers nobody, and the connections to it are gone.
+    /// Makes a port refuse new connections, and resets its existing ones.
     pub fn shut_port(&self, host: Host, port: u16) {
         let address = host.address(port);
         let (mut state, mut wakers) = (self.state.lock(), Vec::new());
@@ -172,7 +172,7 @@ impl SimNetwork {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// From now on nothing comes through the connections that there are between two hosts; new ones work.
+    /// Stalls the existing connections between two hosts, and returns their number. New connections work.
     pub fn hang(&self, one: Host, other: Host) -> usize {
         let mut state = self.state.lock();
         let between = |connection: &&mut Connection| {
@@ -187,7 +187,7 @@ impl SimNetwork {
             .count()
     }
 
-    /// A machine loses or gets its power.
+    /// Marks a host as powered off or on.
     pub fn set_dark(&self, host: Host, dark: bool) {
         let mut state = self.state.lock();
         state.dark.retain(|other| *other != host);
@@ -196,7 +196,7 @@ impl SimNetwork {
         }
     }
 
-    /// Closes all that a life had open.
+    /// Closes all listeners and connections of an incarnation.
     pub fn end_life(&self, life: LifeId, farewell: Farewell) {
         let mut state = self.state.lock();
         state.listening.retain(|_, listening| listening.life != life);

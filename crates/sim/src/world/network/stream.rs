@@ -10,11 +10,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::connection::{Piece, WINDOW};
 use super::{ConnectionId, Direction, SimNetwork};
 
-/// One side's hold of a connection.
+/// One endpoint of a simulated connection.
 pub struct SimStream {
     pub(super) network: SimNetwork,
     pub(super) id: ConnectionId,
-    /// The way that this side writes.
+    /// The direction in which this endpoint writes.
     pub(super) writes: Direction,
     pub(super) ended: Arc<AtomicBool>,
 }
@@ -111,7 +111,7 @@ impl AsyncWrite for SimStream {
 }
 
 impl SimNetwork {
-    /// One side writes no more.
+    /// Shuts down one direction of a connection, and sends an end-of-stream packet.
     fn shut(&self, id: ConnectionId, writes: Direction) {
         let mut state = self.state.lock();
         let Some(connection) = state.connections.get_mut(&id) else {
@@ -130,7 +130,7 @@ impl SimNetwork {
 
 impl Drop for SimStream {
     fn drop(&mut self) {
-        // What a killed life leaves is closed for it.
+        // The connections of a killed process are closed by the simulator.
         if self.ended.load(Ordering::Relaxed) {
             return;
         }

@@ -3,8 +3,8 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-/// Builds the binary under test as this test was built, beside it, and gives where it lies. Cargo gives the path of a
-/// binary to the tests of its own package only.
+/// Builds the server binary with the same profile and target directory as this test, and returns its path. Cargo
+/// provides a binary's path only to the tests of its own package.
 pub fn build() -> anyhow::Result<PathBuf> {
     let here = std::env::current_exe()?;
     // …/target/PROFILE/deps/chaos-HASH
@@ -15,8 +15,8 @@ pub fn build() -> anyhow::Result<PathBuf> {
     let target = profile.parent().context("a profile lies in a target directory")?;
     let mut cargo = Command::new(env!("CARGO"));
     cargo
-        // What needs the binary is built as `cargo test --workspace` builds it. The package alone would ask less of some
-        // libraries, and all of them would be built once more.
+        // Build a test that needs the binary, exactly as `cargo test --workspace` does. Building the package alone
+        // would enable fewer features in some dependencies, and would therefore rebuild all of them.
         .args([
             "test",
             "--workspace",
@@ -36,7 +36,7 @@ pub fn build() -> anyhow::Result<PathBuf> {
     Ok(profile.join("seachange"))
 }
 
-/// A version of an example application, as kept in the repository.
+/// Returns the directory of an example application's version in the repository.
 pub fn application(directory: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps").join(directory)
 }

@@ -24,24 +24,24 @@ pub use binary::{application, build};
 pub use node::Node;
 
 const NAMES: [&str; NODES] = ["a", "b", "c"];
-/// The node whose disk can be filled, where the machine allows.
+/// The node that gets the size-limited disk, if one can be created.
 pub const SMALL: usize = NODES - 1;
-/// How long the nodes may take to form the cluster, and to find a leader.
+/// The time that the nodes may take to form the cluster and elect a leader.
 const FORM_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 
-/// The cluster. Its processes and its files are gone with it.
+/// The cluster under test. Dropping it kills its processes and deletes its files.
 pub struct Nodes {
     pub nodes: Vec<Node>,
     pub links: Arc<Links>,
     pub disk: Option<SmallDisk>,
     environment: Environment,
-    // Declared last, so that the nodes are gone when the directory goes.
+    // Declared last, so that the nodes are killed before the directory is deleted.
     _directory: tempfile::TempDir,
 }
 
 impl Nodes {
-    /// Starts them and waits until all vote.
+    /// Starts the nodes and waits until all of them are voters.
     pub async fn start(
         program: &Path,
         disk: Option<SmallDisk>,
@@ -67,7 +67,7 @@ impl Nodes {
             node.spawn()?;
             node.ready().await?;
             cluster.nodes.push(node);
-            // Ids are given in this order: the next one joins once this one has its own.
+            // Node ids must follow the start order, so wait until this node has its id before the next one joins.
             cluster
                 .wait_until_all(|status| status.members.len() == number + 1)
                 .await?;
@@ -97,12 +97,12 @@ impl Nodes {
         })
     }
 
-    /// What clients are told.
+    /// Returns the proxy addresses that clients use.
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.http.address().to_owned()).collect()
     }
 
-    /// The operator's calls to one node, past its proxy.
+    /// Returns an admin client that connects directly to one node, bypassing its proxy.
     pub fn admin_of(&self, number: usize) -> anyhow::Result<Admin> {
         match self.nodes[number].direct_http() {
             Some(address) => admin_at(&[address.to_owned()], &self.environment)?
@@ -112,7 +112,7 @@ impl Nodes {
         }
     }
 
-    /// What each node that answers says of itself.
+    /// Returns the status of each node, or `None` for a node that does not respond.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
         let asked = self.nodes.iter().map(|node| async {
             match node.direct_http() {
@@ -123,7 +123,7 @@ impl Nodes {
         futures::future::join_all(asked).await
     }
 
-    /// Waits until all nodes say so of themselves.
+    /// Waits until the status of every node satisfies `holds`.
     pub async fn wait_until_all(&self, holds: impl Fn(&Status) -> bool) -> anyhow::Result<()> {
         let deadline = self.environment.clock.now() + FORM_MAX;
         loop {
@@ -141,7 +141,7 @@ impl Nodes {
         }
     }
 
-    /// Who leads, if anybody says so; of two that do, the one of the later term.
+    /// Returns the node that reports itself as the leader. If several do, returns the one with the highest term.
     pub async fn leader(&self) -> Option<usize> {
         let statuses = self.statuses().await;
         let leads = |status: &Status| status.leader == Some(status.node);
@@ -152,7 +152,7 @@ impl Nodes {
         leaders.max().map(|(_, number)| number)
     }
 
-    /// Fails when a process is gone that nobody has ended.
+    /// Fails if a process has exited unexpectedly.
     pub fn check_running(&mut self) -> anyhow::Result<()> {
         self.nodes.iter_mut().try_for_each(Node::check_running)
     }

@@ -14,15 +14,15 @@ use seachange::commands::serve::Ready;
 use super::paused::{Paused, signal};
 use crate::proxy::Proxy;
 
-/// How long a node may take to serve, on a machine that does much else.
+/// The time that a node may take to start serving on a busy machine.
 const START_MAX: Duration = Duration::from_secs(60);
-/// How long it may take to end after SIGTERM.
+/// The time that a node may take to exit after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
 const LOG_END_BYTES: usize = 3000;
 
-/// A reserve, segments and snapshots so small that a run of a minute meets the limits: disks fill, logs are purged, and a
-/// node that was away for a while needs a snapshot.
+/// Limits that are small enough to be reached in a one-minute run: disks fill up, logs are purged, and a node that was
+/// offline for a while needs a snapshot.
 const FLAGS: [&str; 10] = [
     "--disk-reserve-bytes",
     "16777216",
@@ -36,11 +36,12 @@ const FLAGS: [&str; 10] = [
     "16777216",
 ];
 
-/// One node as a child process, behind its proxies. It ends when this value is dropped, and when this process ends.
+/// A node running as a child process, behind its proxies. It exits when this value is dropped or when the test process
+/// exits.
 pub struct Node {
     pub name: String,
     program: PathBuf,
-    /// Of its log; its data may lie elsewhere.
+    /// The directory of the node's diagnostic log. The data directory may be elsewhere.
     directory: PathBuf,
     data: PathBuf,
     join: Option<String>,
@@ -52,14 +53,14 @@ pub struct Node {
 
 struct Process {
     child: Child,
-    /// Its first line, until it has come.
+    /// Receives the first line of the process's output. `None` once it has been consumed.
     first_line: Option<oneshot::Receiver<std::io::Result<String>>>,
-    /// Where it serves HTTP itself.
+    /// The node's own HTTP address, as opposed to that of its proxy.
     http: String,
     paused: Option<Paused>,
 }
 
-/// What a node is started with.
+/// The startup configuration of a node.
 pub struct Plot<'a> {
     pub name: &'a str,
     pub program: &'a Path,
@@ -86,7 +87,7 @@ impl Node {
         })
     }
 
-    /// Starts the process, which serves once [`Node::ready`] ends.
+    /// Starts the process. Call [`Node::ready`] to wait until it serves.
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         ensure!(self.process.is_none(), "node {} runs already", self.name);
         let mut child = self.command()?.spawn().context("cannot start a node")?;
@@ -107,7 +108,7 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until it serves, and leads its proxies there.
+    /// Waits until the node serves, and points its proxies at it.
     pub async fn ready(&mut self) -> anyhow::Result<()> {
         let waiting = self.process.as_mut().and_then(|process| process.first_line.take());
         let Some(heard) = waiting else {
@@ -133,7 +134,7 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until it serves, if it has not yet.
+    /// Waits until the node serves. Returns immediately if it already does.
     pub async fn serves(&mut self) -> anyhow::Result<()> {
         match &self.process {
             Some(process) if process.first_line.is_none() => Ok(()),
@@ -155,7 +156,7 @@ impl Node {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
-            // Ctrl-C is for the test, whose end is theirs.
+            // Ctrl-C must reach only the test process. The nodes exit when it does.
             .process_group(0);
         if let Some(peer) = &self.join {
             command.args(["--join", peer]);
@@ -169,7 +170,7 @@ impl Node {
         Ok(command)
     }
 
-    /// Where it serves HTTP itself, past its proxy.
+    /// Returns the node's own HTTP address, which bypasses its proxy.
     pub fn direct_http(&self) -> Option<&str> {
         self.process
             .as_ref()
@@ -181,7 +182,7 @@ impl Node {
         self.process.is_some()
     }
 
-    /// What it wrote to its log.
+    /// Returns the contents of the node's diagnostic log.
     pub fn log(&self) -> String {
         let text = std::fs::read(self.log_path()).unwrap_or_default();
         String::from_utf8_lossy(&text).into_owned()
@@ -204,7 +205,7 @@ impl Node {
         self.process.take()
     }
 
-    /// Ends it with SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         self.check_running()?;
         if let Some(mut process) = self.forget() {
@@ -214,7 +215,7 @@ impl Node {
         Ok(())
     }
 
-    /// Stops it with SIGTERM: it must end by itself, and well.
+    /// Sends SIGTERM, and requires the process to exit successfully on its own.
     pub async fn terminate(&mut self) -> anyhow::Result<()> {
         self.check_running()?;
         let Some(process) = &mut self.process else {
@@ -245,7 +246,7 @@ impl Node {
         Ok(())
     }
 
-    /// Stops it with SIGSTOP until [`Node::resume`].
+    /// Suspends the process with SIGSTOP until [`Node::resume`] is called.
     pub fn pause(&mut self) -> anyhow::Result<()> {
         if let Some(process) = &mut self.process {
             process.paused = Some(Paused::new(process.child.id())?);
@@ -259,7 +260,7 @@ impl Node {
         }
     }
 
-    /// Fails when its process is gone and nobody has ended it.
+    /// Fails if the process has exited unexpectedly.
     pub fn check_running(&mut self) -> anyhow::Result<()> {
         if let Some(process) = &mut self.process
             && let Some(status) = process.child.try_wait()?

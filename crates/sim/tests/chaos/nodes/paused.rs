@@ -4,10 +4,10 @@ use std::process::{Child, Command, Stdio};
 use anyhow::ensure;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A process that is stopped until this value goes.
+/// A guard that keeps a process suspended until it is dropped.
 ///
-/// A process of its own waits to let it go on: were this one killed meanwhile, the stopped one could not notice, and would
-/// stay for ever.
+/// A separate watcher process sends SIGCONT when its stdin closes. Otherwise, if the test were killed, the suspended
+/// process could not notice that and would never exit.
 pub struct Paused {
     watcher: Child,
 }
@@ -34,7 +34,7 @@ impl Drop for Paused {
     }
 }
 
-/// Sends a signal to a child that was not waited for yet, so that its id is still its own.
+/// Sends a signal to a child process. The child must not have been reaped yet, so that its id cannot have been reused.
 pub fn signal(process: u32, signal: Signal) -> anyhow::Result<()> {
     let id = i32::try_from(process).ok().and_then(Pid::from_raw);
     ensure!(id.is_some(), "{process} is no process id");

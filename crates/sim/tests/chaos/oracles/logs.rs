@@ -1,7 +1,7 @@
 use anyhow::ensure;
 
-/// Words that no log may hold, whatever was done to the node: no fault of this test damages what was written, so a node
-/// that finds damage made it itself.
+/// Phrases that must not appear in any node's log. No fault in this test corrupts written data, so any corruption that
+/// a node finds is its own bug.
 const NEVER: [&str; 4] = [
     "panicked at",
     "is damaged",
@@ -9,7 +9,7 @@ const NEVER: [&str; 4] = [
     "stopped by itself",
 ];
 
-/// The log tells of nothing that none of the faults explains.
+/// Fails if the log reports a problem that the injected faults cannot explain.
 pub fn tells_of_nothing_unexplained(name: &str, log: &str) -> anyhow::Result<()> {
     let bad = log.lines().find(|line| NEVER.iter().any(|word| line.contains(word)));
     ensure!(bad.is_none(), "node {name} logged: {}", bad.unwrap_or_default());

@@ -1,5 +1,5 @@
-//! What must hold of what the clients were told and of what lies on the nodes. Each oracle is a function of both, gives
-//! what is wrong, and has a test in which it finds it.
+//! Checks of the client history and the nodes' final state. Each oracle is a function of these that reports violations,
+//! and has a test that shows that it detects them.
 
 pub mod logs;
 pub mod transfers;

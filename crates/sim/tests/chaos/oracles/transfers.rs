@@ -9,8 +9,8 @@ use crate::load::{ACCOUNTS, OPENED_WITH, account};
 /// The account that version 2 pays its fees into.
 const FEES: &str = "fees";
 
-/// All of it: the nodes show the same, it is dense, nothing is lost, doubled or made up, it stands in an order that the
-/// clients' times allow, and the balances are what the transfers make of them.
+/// Checks that all nodes have the same data, that offsets have no gaps, that no transfer is lost, duplicated or
+/// invented, that the order of transfers is consistent with real time, and that the balances match the transfers.
 pub fn check(sent: &[Transfer], shown: &[Shown]) -> anyhow::Result<()> {
     for (number, other) in shown.iter().enumerate() {
         ensure!(
@@ -37,7 +37,8 @@ pub fn check(sent: &[Transfer], shown: &[Shown]) -> anyhow::Result<()> {
 
 type ById<'a> = BTreeMap<&'a str, &'a Transfer>;
 
-/// What was acknowledged is there once; what is unknown, once at most; and nothing else is.
+/// Checks that acknowledged transfers appear exactly once, transfers with an unknown outcome at most once, and all
+/// others never.
 fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<ById<'a>> {
     let by_id: ById<'a> = sent.iter().map(|transfer| (transfer.id.as_str(), transfer)).collect();
     ensure!(by_id.len() == sent.len(), "two transfers were sent with one id");
@@ -77,7 +78,7 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
     Ok(by_id)
 }
 
-/// None stands before one that was answered before it was even sent.
+/// Checks real-time order: no transfer precedes one that was acknowledged before it was sent.
 fn in_an_order_that_time_allows(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<()> {
     let mut latest: Option<&Transfer> = None;
     for transfer in events.iter().filter_map(|event| by_id.get(event.id.as_str()).copied()) {
@@ -95,7 +96,7 @@ fn in_an_order_that_time_allows(events: &[Event], by_id: &ById<'_>) -> anyhow::R
     Ok(())
 }
 
-/// Version 2 takes a fee: there is one piece of the stream at most in which there are fees.
+/// Checks that the events with a fee, which only version 2 charges, form at most one contiguous range of the stream.
 fn versions_switch_there_and_back(events: &[Event]) -> anyhow::Result<()> {
     let switches = events
         .windows(2)
@@ -106,7 +107,7 @@ fn versions_switch_there_and_back(events: &[Event]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Does again what the events say, and finds the very balances that the clients were told.
+/// Replays the events, checks the balances in each acknowledged reply, and returns the final balances.
 fn replay(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<BTreeMap<String, i64>> {
     let mut balances: BTreeMap<String, i64> = (0..ACCOUNTS).map(|number| (account(number), OPENED_WITH)).collect();
     for event in events {
@@ -170,7 +171,7 @@ mod tests {
         (sent, vec![shown; 3])
     }
 
-    /// What is wrong after `spoil` has changed what all nodes show, or what the clients were told.
+    /// Returns the error that `check` reports after `spoil` has modified the client history or the state of all nodes.
     fn wrong(spoil: impl Fn(&mut Vec<Transfer>, &mut Shown)) -> String {
         let (mut sent, mut shown) = history();
         spoil(&mut sent, &mut shown[0]);

@@ -1,9 +1,9 @@
-//! Power is lost at any moment, also while a segment is begun: what was acknowledged is there, and what was not is
-//! there as a prefix of what was asked, or not at all.
+//! Power loss at arbitrary moments, including the start of a segment. All acknowledged operations must survive, and the
+//! surviving unacknowledged ones must form a prefix of those submitted.
 
 use super::*;
 
-/// One change of the log, frame by frame.
+/// One modification of the log, which corresponds to one frame.
 #[derive(Clone)]
 enum Step {
     Record(Record),
@@ -11,7 +11,7 @@ enum Step {
     Purge(u64, u64),
 }
 
-/// The log as it should be.
+/// The expected contents of the log.
 #[derive(Clone, Default, PartialEq, Debug)]
 struct Model {
     purged: Option<(Index, Term)>,
@@ -51,7 +51,7 @@ fn found(log: &Log) -> Model {
     }
 }
 
-/// Some steps that make sense now.
+/// Returns random steps that are valid for the current model.
 fn next_steps(model: &Model, dice: &mut Dice, term: u64) -> Vec<Step> {
     match dice.below(12) {
         0 if model.last() > model.first() => {
@@ -116,7 +116,7 @@ async fn life(mut disk: CrashDisk, dice: &mut Dice, mut model: Model, term: u64)
     {
         last.await.unwrap();
     }
-    // The count first: what is acknowledged later may be in the crash or not.
+    // Read the count before the crash. Operations that are acknowledged later may or may not survive.
     let certain = *acknowledged.lock();
     disk = disk.crash(dice);
     log.shutdown().await;
@@ -167,7 +167,7 @@ async fn a_crash_while_a_segment_is_begun_loses_nothing_acknowledged() {
         append(&log, records(1..=100, 1)).await.unwrap();
         let next = segment::path(Path::new(DIRECTORY), 2);
         disk.wait_durable(&next);
-        // The write to the next segment is done, its sync is not.
+        // The write to the next segment has completed, but its sync has not.
         let sent = disk.syncs(&next);
         disk.hold();
         let (flushed, result) = pending();
@@ -203,7 +203,7 @@ async fn what_was_found_after_a_kill_is_not_lost_later() {
         let (flushed, result) = pending();
         log.append(records(6..=9, 1), flushed);
         disk.wait_held(&segment::path(Path::new(DIRECTORY), 1));
-        // Written and not synced, and then the process is killed.
+        // The process is killed after the write but before the sync.
         let killed = disk.kill();
         let again = open(&killed).log;
         assert_eq!(again.flushed(), Some(Index(9)));

@@ -1,8 +1,8 @@
-//! Torn tails are cut; damage to what was safe is an error that names the place.
+//! Recovery truncates a torn tail, and reports corruption of durable data with its location.
 
 use super::*;
 
-/// A log of three segments, closed in order, as bytes of its last two segments.
+/// Writes a log of at least three segments and shuts it down cleanly. Returns the paths of the used segments.
 async fn written(disk: &CrashDisk) -> Vec<PathBuf> {
     let log = open(disk).log;
     for index in 1..=250 {
@@ -19,7 +19,7 @@ fn reopen(disk: &CrashDisk) -> Result<Opened, Error> {
     Log::open(&disk.environment(), Path::new(DIRECTORY), IDENTITY, OPTIONS)
 }
 
-/// Where the last record's frame begins and ends.
+/// Returns the start and end offsets of the last record's frame.
 fn last_frame(bytes: &[u8]) -> (usize, usize) {
     let salt = |sequence| segment::salt(IDENTITY, sequence);
     let sequence = record::eight(bytes, 32);
@@ -40,7 +40,7 @@ async fn a_tail_torn_at_any_byte_is_cut_with_a_warning() {
     let whole = disk.get(&last);
     let (from, to) = last_frame(&whole);
     for cut in from..to {
-        // Either zeros are left behind the tear, or the file ends there.
+        // After the tear, the file either contains zeros or ends.
         for shorter in [false, true] {
             let disk = disk.kill();
             let mut bytes = whole[..cut].to_vec();
@@ -51,7 +51,7 @@ async fn a_tail_torn_at_any_byte_is_cut_with_a_warning() {
             let intact = bytes.get(from..to) == whole.get(from..to);
             disk.set(&last, bytes);
             let Opened { log, warnings } = reopen(&disk).unwrap();
-            // The padding of a frame is zeros anyway.
+            // A tear within the padding changes nothing, because the padding consists of zeros.
             let count = if intact { 250 } else { 249 };
             assert!(all(&log) == records(1..=count, 1), "cut at {cut}: {log:?}");
             assert_eq!(
@@ -70,7 +70,7 @@ async fn a_tail_torn_at_any_byte_is_cut_with_a_warning() {
                 left[tail.min(left.len())..].iter().all(|byte| *byte == 0),
                 "cut at {cut}"
             );
-            // And it goes on from there.
+            // The log accepts new appends after the repair.
             append(&log, records(count + 1..=count + 3, 2)).await.unwrap();
             log.shutdown().await;
             let Opened { log, warnings } = reopen(&disk).unwrap();
@@ -125,10 +125,11 @@ async fn damage_found_while_reading_is_an_error() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     let log = open(&disk).log;
-    // A record's payload: what else stands in a segment, and so where a record stands, depends on the writer's leisure.
+    // Locate a record's payload by scanning, because record offsets depend on the timing of the writer's `Durable`
+    // frames.
     let (from, _) = last_frame(&disk.get(&paths[0]));
     let payload = from + record::HEADER_BYTES;
-    // Under the open log's feet: the file keeps its name, and the log its handle, so go through the same content.
+    // Modify the file in place, because the open log holds a handle to it and would not see a replacement.
     let file = environment::Disk::open(&disk, &paths[0]).unwrap();
     file.write_all_at(b"xx", payload as u64).unwrap();
     let error = log.read(Index(1), Index(250), usize::MAX).unwrap_err();
@@ -198,7 +199,7 @@ async fn a_missing_segment_is_noticed() {
         environment::Disk::remove_file(&disk, missing).unwrap();
         let error = reopen(&disk).unwrap_err();
         assert!(matches!(error, Error::Missing { .. }), "{error}");
-        // Nothing else was removed because of it.
+        // The failed open did not delete any other segment.
         assert!(
             paths
                 .iter()
@@ -232,7 +233,7 @@ async fn purged_segments_that_come_back_are_no_gap() {
     purge(&log, 240, 1).await.unwrap();
     log.shutdown().await;
     assert!(!disk.paths().contains(&paths[1]));
-    // The first segment's removal was lost, the second one's was not.
+    // Simulate that the first segment's deletion was lost, but the second one's was not.
     disk.set(&paths[0], old);
     let Opened { log, warnings } = open(&disk);
     assert_eq!(warnings, Vec::<String>::new());
@@ -261,7 +262,7 @@ async fn a_torn_vote_leaves_the_one_before_and_two_are_damage() {
         bytes[at] ^= 1;
         disk.set(&path, bytes);
         let Opened { log, warnings } = reopen(&disk).unwrap();
-        // The first save went to the first slot, over the older of the two that a new file has.
+        // The first save overwrote the first slot, which is the older one in a new file.
         let left = if at < 512 { votes[1] } else { votes[0] };
         assert_eq!(log.read_vote(), Some(left), "byte {at}");
         assert!(warnings.iter().any(|warning| warning.contains("vote")), "{warnings:?}");

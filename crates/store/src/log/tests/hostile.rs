@@ -1,4 +1,5 @@
-//! A log whose files were tampered with: it opens with the records that it had, as far as they go, or says why not.
+//! Fuzz tests with corrupted log files. The log must either open with a prefix of its original records, or return an
+//! error.
 
 use proptest::prelude::*;
 
@@ -11,7 +12,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     runtime.unwrap().block_on(future)
 }
 
-/// The files of a log of three segments, with a vote and a commit.
+/// Returns the files of a log with three segments, a vote and a commit position.
 fn written() -> Vec<(PathBuf, Vec<u8>)> {
     static FILES: std::sync::OnceLock<Vec<(PathBuf, Vec<u8>)>> = std::sync::OnceLock::new();
     let make = || {
@@ -38,7 +39,7 @@ fn written() -> Vec<(PathBuf, Vec<u8>)> {
     FILES.get_or_init(make).clone()
 }
 
-/// Which file, and what became of it.
+/// Generates the path of one file and its mutated contents.
 fn tampered() -> impl Strategy<Value = (PathBuf, Vec<u8>)> {
     let files = written();
     (0..files.len()).prop_flat_map(move |which| {
@@ -61,7 +62,7 @@ fn page() -> Vec<u8> {
     write_page(&[record(7, 3, 0), record(8, 3, 40), record(9, 4, 200)])
 }
 
-/// With the checksum that its first frame would have: else few come past it.
+/// Recomputes the checksum of the first frame. Otherwise, few inputs would get past the checksum.
 fn resealed(mut page: Vec<u8>) -> Vec<u8> {
     let length = page
         .first_chunk::<4>()
@@ -106,7 +107,7 @@ proptest! {
             let Ok(Opened { log, .. }) = opened else { return Ok(()) };
             let found = all(&log);
             prop_assert!(records(1..=250, 1).starts_with(&found), "other records after {path:?} was changed");
-            // What is there can be built upon.
+            // The recovered log accepts new appends.
             let next = log.last().map_or(1, |(index, _)| index.0 + 1);
             append(&log, records(next..=next + 2, 9)).await.unwrap();
             log.shutdown().await;

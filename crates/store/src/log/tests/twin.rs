@@ -1,4 +1,4 @@
-//! What can be read is, after any operations, what a plain map would give.
+//! A model-based test: after any sequence of operations, reads from the log match a simple map.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
-//! The tables that fjall keeps as files, and its files of large rows: written once, read many times, and never changed.
-//! What it reads of them it keeps in memory, so damage to one may be seen by nobody until a restart, unless the file itself
-//! is read again.
+//! Integrity checks of fjall's table files and blob files, which are immutable once written. fjall caches what it
+//! reads, so corruption could go unnoticed until a restart unless the files are reread.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,17 +11,17 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::limits::STREAM_READ_BYTES;
 use crate::state::Error;
 
-/// The directory of files of large rows within that of a keyspace.
+/// The subdirectory of a keyspace that contains its blob files.
 pub(super) const LARGE_ROWS: &str = "blobs";
-/// The directories of such files within that of a keyspace.
+/// The subdirectories of a keyspace that contain immutable files.
 const DIRECTORIES: [&str; 2] = ["tables", LARGE_ROWS];
 
-/// What each file was when it was last read: its bytes, and their sum.
+/// The size and hash of each file when it was last read.
 #[derive(Default)]
 pub(super) struct KnownFiles(BTreeMap<PathBuf, (u64, u128)>);
 
 impl KnownFiles {
-    /// Reads all files again; one that is new is only noted.
+    /// Rereads all files and compares them with the previous check. New files are only recorded.
     pub(super) fn check(&mut self, directory: &Path) -> Result<(), Error> {
         let store = |path: &Path, error: &io::Error| Error::Store {
             directory: directory.to_owned(),
@@ -34,11 +33,11 @@ impl KnownFiles {
         for path in files {
             let (bytes, sum) = match hash(&path) {
                 Ok(read) => read,
-                // Compaction has removed it meanwhile.
+                // Compaction has deleted the file since it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(store(&path, &error)),
             };
-            // One that has grown was still being written when it was read before.
+            // A file that has grown was still being written during the previous check.
             let has_changed = |before: &(u64, u128)| bytes <= before.0 && (bytes, sum) != *before;
             if self.0.get(&path).is_some_and(has_changed) {
                 return Err(Error::Damaged {

@@ -1,5 +1,5 @@
-//! Removed rows leave marks that fjall passes one by one, without a word, until compaction has merged them with what they
-//! remove. The time that a step takes gives them away.
+//! Detects runs of tombstones during a scan. fjall silently steps over each tombstone until compaction removes it, so
+//! their number is estimated from the duration of an iterator step.
 
 use std::ops::Bound;
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use crate::limits::{FJALL_STEP_REMOVED, FJALL_STEP_SLOW, FJALL_STEPS_WATCHED};
 
 pub(super) type Bounds = (Bound<Slice>, Bound<Slice>);
 
-/// The first steps of a scan.
+/// Times the first steps of a scan.
 pub(super) struct Watch<'a> {
     rows: &'a Keyspace,
-    /// What lies behind the last step.
+    /// The range that remains after the last step.
     rest: Bounds,
     reverse: bool,
     steps: usize,
@@ -29,7 +29,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Takes a step of `range`, and says how many removed rows it passed, about.
+    /// Advances `range`, and also returns the approximate number of deleted rows that were skipped.
     pub(super) fn step(&mut self, range: &mut fjall::Iter) -> fjall::Result<(u64, Option<fjall::KvPair>)> {
         self.steps += 1;
         if self.steps > FJALL_STEPS_WATCHED {
@@ -48,7 +48,7 @@ impl<'a> Watch<'a> {
         if took < FJALL_STEP_SLOW {
             return Ok((0, item));
         }
-        // It may have waited for the disk. What it needed lies in memory now.
+        // The step may have been slow because of disk I/O. Time it again, now that its blocks are cached.
         let (took, _) = timed(&mut self.rows.range(passed), self.reverse);
         let removed = match took < FJALL_STEP_SLOW {
             true => 0,

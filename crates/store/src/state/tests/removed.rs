@@ -1,4 +1,4 @@
-//! What scans pay for removed rows.
+//! Tests of the cost of scanning past deleted rows.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::*;
 use crate::limits::{FJALL_STEP_REMOVED, FJALL_STEP_SLOW, STATE_GAP_ROWS_MIN, STATE_GAPS_MAX, STATE_SCAN_NOTED_ROWS};
 
-/// Keeps a mark of each row that was removed, and passes the marks one by one, as a store of merged files does.
+/// A backend that keeps a tombstone for each deleted row and skips tombstones one at a time, like an LSM tree.
 pub(super) struct Marks {
     rows: MemoryBackend,
     marks: Mutex<BTreeSet<(TableId, Bytes)>>,
-    /// All that were ever passed.
+    /// Total number of tombstones skipped.
     passed: AtomicU64,
-    /// For how many removed rows each is told.
+    /// Number of deleted rows that are reported for each tombstone.
     weight: u64,
 }
 
@@ -120,7 +120,7 @@ fn checkpoint(state: &mut State) {
     drop(state.finish(written));
 }
 
-/// The first keys of a scan, as many as are asked for.
+/// Returns the first `count` keys of a scan.
 fn first(state: &State, start: u32, reverse: bool, count: usize) -> Vec<u32> {
     let mut keys = Vec::new();
     let mut visit = |key: &[u8], _: &Row| {
@@ -136,7 +136,7 @@ fn first(state: &State, start: u32, reverse: bool, count: usize) -> Vec<u32> {
     keys
 }
 
-/// An application that takes the first row and adds one at the end, for long, with checkpoints and a restart.
+/// Simulates an application that uses a table as a queue for a long time, with checkpoints and a restart.
 #[test]
 fn the_first_row_costs_the_same_however_many_were_removed_in_front_of_it() {
     let marks = Arc::new(Marks::with_weight(1));
@@ -146,7 +146,7 @@ fn the_first_row_costs_the_same_however_many_were_removed_in_front_of_it() {
     (0..ROWS).for_each(|key| put(&mut state, key));
     const TURNS: u32 = 3_000;
     for turn in 0..TURNS {
-        // Two, as an application gets them that asks for one.
+        // Read two rows, because a scan does so when an application requests one.
         assert_eq!(first(&state, 0, false, 2), [turn, turn + 1]);
         state.delete(TABLE, &turn.to_be_bytes());
         put(&mut state, turn + ROWS);
@@ -162,7 +162,7 @@ fn the_first_row_costs_the_same_however_many_were_removed_in_front_of_it() {
     assert!(passed < u64::from(2 * TURNS), "{passed} marks for {TURNS} scans");
 }
 
-/// In the middle of a table, too, and from its other end.
+/// Gaps also work in the middle of a table, and in reverse scans.
 #[test]
 fn removed_rows_behind_the_first_are_passed_once() {
     for reverse in [false, true] {
@@ -180,13 +180,13 @@ fn removed_rows_behind_the_first_are_passed_once() {
             assert_eq!(first(&state, start, reverse, 4), expected);
         }
         assert_eq!(marks.passed.load(Relaxed), 800);
-        // A row in between is found at once, and what lies beside it is still known.
+        // A row inserted into the gap is found immediately, and the gaps on both sides of it remain known.
         put(&mut state, 500);
         for _ in 0..10 {
             let found = first(&state, start, reverse, 4);
             assert_eq!((found[0], found[2]), (expected[0], 500));
         }
-        // But for the mark of that row itself.
+        // Only the tombstone of the inserted row is counted again.
         assert_eq!(marks.passed.load(Relaxed), 810);
     }
 }
@@ -202,7 +202,7 @@ fn few_removed_rows_are_passed_and_what_is_remembered_is_bounded() {
         let gone = (0..rows * step).filter(|key| (1..=removed).contains(&(key % step)));
         gone.for_each(|key| state.delete(TABLE, &key.to_be_bytes()));
         let known = |state: &State| state.gaps.lock().count(TABLE);
-        // One long scan remembers those at its beginning only.
+        // A long scan records only the gaps near its start.
         assert_eq!(first(&state, 0, false, usize::MAX).len() as u32 % rows, 0);
         let at_once = if removed == step - 1 {
             STATE_SCAN_NOTED_ROWS - 1
@@ -219,7 +219,8 @@ fn few_removed_rows_are_passed_and_what_is_remembered_is_bounded() {
     }
 }
 
-/// After a restart nothing is known of what was removed before it, and fjall does not say: it takes longer.
+/// After a restart, earlier deletions are unknown, and fjall does not report them. They are estimated from the time
+/// that a step takes.
 #[test]
 fn fjall_tells_many_removed_rows_by_the_time_that_they_take() {
     let directory = tempfile::tempdir().unwrap();

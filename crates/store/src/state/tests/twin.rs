@@ -1,4 +1,5 @@
-//! After any operations the state reads like a plain map, whatever is dirty, frozen, cached or written.
+//! Model test: after any sequence of operations, the state reads like a plain map, whether rows are dirty, frozen,
+//! cached or on disk.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +58,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Half of the keys come right behind another, with nothing between them.
+/// Maps a number to a key. Half of the keys are the immediate successor of another key.
 fn key_of(key: u8) -> Vec<u8> {
     match key % 2 {
         0 => vec![key / 2],
@@ -71,7 +72,7 @@ fn row_of(document: u8) -> Row {
 
 type Map = BTreeMap<(u32, Vec<u8>), Row>;
 
-/// The naive form of [`StateRead::scan`].
+/// Reference implementation of [`StateRead::scan`].
 fn scan(map: &Map, table: u32, start: &[u8], end: Option<&[u8]>, reverse: bool, limit: usize) -> Vec<(Vec<u8>, Row)> {
     let within = |key: &[u8]| key >= start && end.is_none_or(|end| key < end);
     let mut rows: Vec<_> = map
@@ -177,9 +178,9 @@ proptest! {
     #[test]
     fn the_state_is_its_twin(
         actions in proptest::collection::vec(action(), 1..150),
-        // None, so little that rows come and go, enough for all.
+        // No cache, a cache that is small enough to evict rows, and a cache that fits all rows.
         cache_bytes in prop_oneof![Just(0), Just(64 << 10), Just(1 << 20)],
-        // Scans remember every place where a row was removed, or only where many were.
+        // Scans record a gap either for every tombstone, or only for many consecutive tombstones.
         weight in prop_oneof![Just(1), Just(STATE_GAP_ROWS_MIN)],
     ) {
         check(actions, cache_bytes, weight);

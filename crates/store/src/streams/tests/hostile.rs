@@ -1,4 +1,4 @@
-//! A stream whose files were tampered with: it gives the events that it had, or says why not.
+//! Fuzz test: a stream with corrupted files returns either its original events or an error.
 
 use proptest::prelude::*;
 
@@ -37,7 +37,7 @@ proptest! {
             disk.set(&name, original);
         }
         disk.set(&path, bytes);
-        // A stream is in the state from its first event on.
+        // The state records a stream only after its first event.
         let positions = [(STREAM, end)];
         let Ok(mut streams) = open(&disk, &positions[usize::from(end == 0)..]) else { return Ok(()) };
         let reader = streams.reader();
@@ -50,7 +50,7 @@ proptest! {
             prop_assert_eq!(Some(&page.events[..]), expected.get(range), "other events after {:?} was changed", &path);
             from = Offset(last.offset.0 + 1);
         }
-        // What is there can be built upon.
+        // The recovered stream accepts new events.
         fill(&mut streams, STREAM, end + 3);
     }
 }

@@ -1,4 +1,4 @@
-//! Trimmed streams: what readers see, which files go, and what any crash in between leaves.
+//! Tests of trimming: its effect on readers, the deletion of files, and recovery from crashes.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn trim(streams: &mut Streams, start: u64) {
     streams.flush().unwrap();
 }
 
-/// The first offsets of the files.
+/// Returns the base offsets of the segment files.
 fn bases(disk: &CrashDisk) -> Vec<u64> {
     let bases = disk.paths().into_iter().map(|path| segment::base_of(&path).unwrap().0);
     bases.collect()
@@ -53,7 +53,7 @@ fn from_start(reader: &StreamReader) -> Vec<Event> {
 async fn readers_are_told_where_a_trimmed_stream_begins_before_a_file_goes() {
     let (disk, mut streams) = filled();
     let (reader, files_before) = (streams.reader(), files(&disk));
-    // Within a batch, too: the start is an offset, whatever lies around it.
+    // The start offset may be in the middle of a batch.
     trim(&mut streams, 100);
     for from in [0, 50, 99] {
         match reader.read(STREAM, Offset(from), 100) {
@@ -64,7 +64,7 @@ async fn readers_are_told_where_a_trimmed_stream_begins_before_a_file_goes() {
         assert!(matches!(raw, Err(Error::Trimmed { .. })));
     }
     assert_eq!(from_start(&reader), expected(100..300));
-    // Starts that come late change nothing.
+    // An earlier start offset is ignored.
     trim(&mut streams, 90);
     assert_eq!(reader.spans()[STREAM].start, Offset(100));
     assert!(
@@ -91,7 +91,7 @@ async fn whole_segments_go_and_the_last_one_stays_while_it_has_an_event_left() {
         assert_eq!(kept, all[first..]);
         assert_eq!(from_start(&streams.reader()), expected(start..300));
     }
-    // It is written on as if nothing had happened.
+    // Appending continues normally.
     fill(&mut streams, STREAM, 390);
     assert_eq!(from_start(&streams.reader()), expected(299..390));
     assert_same_as_if_it_never_crashed(&disk, &[(300, 0), (390, 0)]);
@@ -106,14 +106,14 @@ async fn with_the_last_event_the_last_segment_goes_and_the_next_event_begins_one
         .listing()
         .extents(&*disk.environment().disk, &mut KnownDigests::default());
     assert_eq!(listed.unwrap()[STREAM].segments, []);
-    // More comes before the checkpoint is durable.
+    // Append more events before the checkpoint is durable.
     fill(&mut streams, STREAM, 330);
     streams.sync().unwrap();
     streams.remove_trimmed(&trimmed).run().unwrap();
     assert_eq!(bases(&disk), [300]);
     assert_eq!(from_start(&streams.reader()), expected(300..330));
     drop(streams);
-    // The checkpoint was taken before that.
+    // Restart from the checkpoint, which precedes those events.
     let disk = disk.kill();
     let mut streams = open_at(&disk, 300, 300).unwrap();
     assert_eq!((bases(&disk), streams.next(STREAM)), (vec![], Offset(300)));
@@ -139,7 +139,7 @@ async fn a_stream_goes_on_behind_events_that_never_came() {
     streams.sync().unwrap();
     assert_eq!(from_start(&reader), expected(510..540));
     drop(streams);
-    // A state from before it did, one of that moment, and one of later.
+    // Restart from checkpoints taken before, at and after the trim.
     for (start, end) in [(0, 300), (510, 510), (510, 540)] {
         let mut streams = open_at(&disk.kill(), start, end).unwrap();
         if start == 0 {
@@ -187,7 +187,7 @@ async fn a_snapshot_of_a_trimmed_stream_is_put_in_place() {
         .extents(&*environment.disk, &mut KnownDigests::default())
         .unwrap();
     drop(streams);
-    // Here nothing is trimmed yet, and one segment is missing.
+    // The local files are not trimmed yet, and one segment is missing.
     let (from, moved) = (Path::new("incoming"), wanted[STREAM].segments[1]);
     let home = Path::new(DIRECTORY);
     environment.disk.create_dir_all(&from.join(STREAM)).unwrap();
@@ -204,7 +204,7 @@ async fn a_snapshot_of_a_trimmed_stream_is_put_in_place() {
 async fn segments_that_a_crash_brought_back_are_removed() {
     let (disk, _) = filled();
     let (all, paths) = (bases(&disk), disk.paths());
-    // All of them, or any: what lies before the start need not be whole.
+    // Any subset of the segments before the start offset may remain.
     for gone in [vec![], vec![0], vec![1], vec![0, 2], vec![0, 1, 2]] {
         let disk = disk.kill();
         for at in gone {
@@ -214,7 +214,7 @@ async fn segments_that_a_crash_brought_back_are_removed() {
         assert_eq!(bases(&disk), all[3..]);
         assert_eq!(from_start(&streams.reader()), expected(all[3] + 2..300));
     }
-    // Nor readable.
+    // Those segments may also be corrupt.
     let damaged = disk.kill();
     damaged.set(&paths[0], b"garbage".to_vec());
     assert!(open_at(&damaged, all[3], 300).is_ok());
@@ -242,7 +242,7 @@ async fn files_that_begin_behind_the_start_are_damage_and_named() {
     assert!(open_at(&empty, 300, 300).is_ok(), "nothing is left of it");
 }
 
-/// What happened to a stream: filled up to there, then trimmed to there.
+/// The operations on a stream, as pairs of the end offset after appending and the start offset after trimming.
 type History = Vec<(u64, u64)>;
 
 #[tokio::test]
@@ -251,7 +251,7 @@ async fn any_crash_leaves_what_the_state_asks_for_and_replay_makes_the_same_file
     for seed in 0..300 {
         let mut dice = Dice(seed);
         let mut disk = CrashDisk::default();
-        // What the last checkpoint says, and what led to it.
+        // The offsets in the last checkpoint, and the history up to that checkpoint.
         let (mut start, mut end, mut durable) = (0, 0, History::new());
         for _ in 0..5 {
             let mut history = durable.clone();
@@ -274,7 +274,7 @@ async fn any_crash_leaves_what_the_state_asks_for_and_replay_makes_the_same_file
                 if to == 0 {
                     continue;
                 }
-                // Now and then all of it.
+                // Occasionally trim the whole stream.
                 trimmed_to = match dice.below(4) {
                     0 => to,
                     1 => trimmed_to + dice.below(to - trimmed_to + 1),
@@ -283,7 +283,7 @@ async fn any_crash_leaves_what_the_state_asks_for_and_replay_makes_the_same_file
                 let history_then = go_on(&mut streams, to, trimmed_to);
                 let start_then = trimmed_to;
                 let (job, trimmed) = (streams.begin_sync(), streams.trimmed());
-                // More is applied while the checkpoint is written.
+                // Apply more entries while the checkpoint is written.
                 let further = to + 3 * dice.below(40);
                 if dice.flip() {
                     trimmed_to = to;
@@ -291,7 +291,7 @@ async fn any_crash_leaves_what_the_state_asks_for_and_replay_makes_the_same_file
                 go_on(&mut streams, further, trimmed_to);
                 job.run().unwrap();
                 if dice.flip() {
-                    // The state itself was not written any more.
+                    // The crash happens before the state is written.
                     break;
                 }
                 (start, end, durable) = (start_then, to, history_then);
@@ -314,7 +314,7 @@ async fn any_crash_leaves_what_the_state_asks_for_and_replay_makes_the_same_file
     assert!(removals > 50, "{removals}");
 }
 
-/// The files are the last ones of a stream that had the same history, and that let go of none.
+/// Asserts that the files equal the last files of a stream with the same history that never deleted a segment.
 fn assert_same_as_if_it_never_crashed(disk: &CrashDisk, history: &[(u64, u64)]) {
     let whole = CrashDisk::default();
     let mut streams = open(&whole, &[]).unwrap();

@@ -1,10 +1,11 @@
-//! Fuel counts: the same as the naive twin's, and, for small guests, as counted by hand.
+//! Fuel counts, compared with the reference implementation and, for small guests, with manually computed totals.
 
 use expect_test::{Expect, expect};
 
 use super::{BUDGET, Call, Ending, metered, twin::twin};
 
-/// Runs `run` with each list of arguments, metered and as a twin, with ample fuel and with every budget around the total.
+/// Calls `run` with each argument list, both metered and in the reference implementation. It uses ample fuel, and then
+/// budgets at and below the total.
 fn check(text: &str, calls: &[&[i32]], expected: Expect) {
     let module = metered(text).expect("accepted");
     let twin = twin(&wat::parse_str(text).expect("text"));
@@ -28,7 +29,7 @@ fn check(text: &str, calls: &[&[i32]], expected: Expect) {
     expected.assert_eq(&seen);
 }
 
-/// Exactly the total is enough, and one unit less is not.
+/// Asserts that exactly `total` fuel is enough, and that one unit less is not.
 fn check_edge(module: &[u8], twin: &[u8], args: &[i32], total: i64) {
     for (budget, enough) in [(total, true), (total - 1, false), (total / 2, false), (0, false)] {
         let outcome = Call {
@@ -66,7 +67,7 @@ fn straight_line_by_hand() {
 
 #[test]
 fn loop_by_hand() {
-    // Entry 2; each round local.get, const, sub, tee, br_if: 5.
+    // Entry costs 2. Each iteration costs 5: local.get, const, sub, tee and br_if.
     check(
         r#"(module (memory (export "memory") 1)
             (func (export "run") (param i32)

@@ -1,4 +1,4 @@
-//! How much native stack a unit of depth may stand for: generated modules look for the worst case.
+//! Measures the native stack used per unit of depth, searching for the worst case with generated modules.
 
 use wasmtime::{Engine, Instance, Module, OptLevel, RegallocAlgorithm, Store, Trap, Val};
 
@@ -6,9 +6,9 @@ use super::super::{BUDGET_GLOBAL, DEPTH_GLOBAL};
 use super::{engine, metered, on_large_stack};
 use crate::wasm::engine::STACK_BYTES_A_UNIT;
 
-/// Modules that are tried.
+/// The number of generated modules.
 const MODULES: u64 = 300;
-/// Native stack that a module is given, bytes. It is used up in each run.
+/// The native stack for each module, in bytes. Every run exhausts it.
 const STACK: usize = 8 << 20;
 
 #[test]
@@ -16,7 +16,7 @@ fn the_native_stack_has_twice_what_the_worst_frames_take() {
     on_large_stack(|| {
         let engine = engine(OptLevel::Speed, RegallocAlgorithm::Backtracking, STACK);
         let bytes_a_unit = |text: &str| bytes_a_unit(&engine, &metered(text).expect("accepted"));
-        // The worst that is known: results are passed in memory, and each is kept in 16 bytes.
+        // The worst known case: results are passed in memory, and each is stored in 16 bytes.
         let floats = "f64 ".repeat(128);
         let results = format!("(func $f0 (result {floats}) (call $f0))");
         let mut worst = (bytes_a_unit(&module(&results, "(call $f0)", 128)), 0);
@@ -34,7 +34,7 @@ fn the_native_stack_has_twice_what_the_worst_frames_take() {
     });
 }
 
-/// A module whose `run` makes a call that gives so many results.
+/// Returns a module whose `run` makes a call that returns `results` values.
 fn module(functions: &str, call: &str, results: usize) -> String {
     format!(
         r#"(module (memory (export "memory") 1) (global $go (mut i32) (i32.const 0)) {functions}
@@ -43,7 +43,7 @@ fn module(functions: &str, call: &str, results: usize) -> String {
     )
 }
 
-/// Lets a module recurse until the native stack is used up, and gives the bytes that went for each unit.
+/// Runs a module until it overflows the native stack, and returns the stack bytes used per depth unit.
 fn bytes_a_unit(engine: &Engine, module: &[u8]) -> f64 {
     let module = Module::new(engine, module).expect("compiled");
     let mut store = Store::new(engine, ());
@@ -58,15 +58,15 @@ fn bytes_a_unit(engine: &Engine, module: &[u8]) -> f64 {
     STACK as f64 / f64::from(i32::MAX - depth.get(&mut store).unwrap_i32())
 }
 
-/// Writes functions that call each other for ever, and keep as much as they can meanwhile. All values have one type, so that
-/// what one call gives can be handed to the next at no cost in units.
+/// A generator of functions that recurse forever while keeping as many values live as possible. All values have one
+/// type, so one call's results can be passed to the next without costing depth units.
 struct Generated {
     dice: u64,
     /// The type of the values.
     ty: &'static str,
-    /// Parameters and results of each function.
+    /// The parameter and result counts of each function.
     functions: Vec<(u64, u64)>,
-    /// Locals of each function, parameters included.
+    /// The number of locals in the current function, including parameters.
     locals: u64,
     text: String,
 }
@@ -97,7 +97,7 @@ impl Generated {
         (self.dice >> 11) % limit
     }
 
-    /// Most often next to nothing, or as many as there may be.
+    /// Returns a random arity that is usually near zero or near the maximum.
     fn arity(&mut self) -> u64 {
         match self.below(4) {
             0 => self.below(3),
@@ -134,7 +134,8 @@ impl Generated {
         self.put(")\n");
     }
 
-    /// Some instructions; `held` values lie on the operand stack before them, and the result after them.
+    /// Emits `steps` random steps. `held` is the operand stack height before them, and the return value is the height
+    /// after them.
     fn steps(&mut self, mut held: u64, steps: u64, nesting: u32) -> u64 {
         for _ in 0..steps {
             held = match self.below(8) {
@@ -169,7 +170,7 @@ impl Generated {
         held - params + results
     }
 
-    /// A loop, or a block, that takes values and gives some.
+    /// Emits a loop or block with random parameter and result counts.
     fn nested(&mut self, held: u64, nesting: u32) -> u64 {
         let (taken, given) = (self.arity().min(held), self.arity());
         let is_loop = self.below(2) == 0;
@@ -193,7 +194,7 @@ impl Generated {
         held - taken + given
     }
 
-    /// At least so many values.
+    /// Pushes values until the stack holds at least `wanted`.
     fn fill(&mut self, held: u64, wanted: u64) -> u64 {
         for at in held..wanted {
             self.put(&format!("({}.load (i32.const {}))", self.ty, 8 * at));
@@ -201,10 +202,11 @@ impl Generated {
         held.max(wanted)
     }
 
-    /// Exactly so many values; what is too much is used, so that it had to be kept.
+    /// Adjusts the stack to exactly `wanted` values. Excess values are consumed rather than dropped, so that the
+    /// compiler must keep them live.
     fn settle(&mut self, held: u64, wanted: u64) {
         let mut held = self.fill(held, wanted);
-        // A call takes many at once, and costs next to nothing.
+        // A call consumes many values at once, and costs very few depth units.
         let sink = self
             .functions
             .iter()
@@ -220,7 +222,7 @@ impl Generated {
             self.put(&format!("{}.add", self.ty));
         }
         if wanted == 0 && held > 0 {
-            // The last of them has nothing to be added to.
+            // The last value has no second operand, so drop it.
             let add = self.text.rfind(&format!("{}.add", self.ty)).expect("just written");
             self.text.replace_range(add.., "drop ");
         }

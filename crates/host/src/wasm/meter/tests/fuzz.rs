@@ -1,4 +1,5 @@
-//! Whatever bytes come, the meter answers; and what it accepts counts like its twin.
+//! Fuzz tests: the meter handles arbitrary bytes without a panic, and accepted modules count fuel like the reference
+//! implementation.
 
 use proptest::prelude::*;
 
@@ -33,7 +34,7 @@ fn corpus() -> Vec<Vec<u8>> {
     CORPUS.iter().map(|text| wat::parse_str(text).expect("text")).collect()
 }
 
-/// The meter answers, and never with a defect of its own.
+/// Instruments `bytes`, and asserts that any error is not a bug in the meter.
 fn answers(bytes: &[u8]) -> Option<Vec<u8>> {
     match instrument(bytes, &policy(), IMPORTS, &[]) {
         Ok(instrumented) => Some(instrumented.bytes),
@@ -42,7 +43,8 @@ fn answers(bytes: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// If the mutant still exports `run(i32)`, it ends like its twin, as far as the coarser checks allow.
+/// If the mutant still exports `run(i32)`, asserts that it behaves like the reference implementation, allowing for the
+/// meter's less frequent checks.
 fn counts_like_its_twin(bytes: &[u8], metered: &[u8]) {
     let guest = Guest::read(bytes, &policy(), IMPORTS).expect("accepted");
     let run = RequiredExport {

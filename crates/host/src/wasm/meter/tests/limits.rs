@@ -1,4 +1,4 @@
-//! Both limits, what is charged before it runs, and the start function.
+//! The fuel and depth limits, charging before execution, and the start function.
 
 use wasmtime::{OptLevel, RegallocAlgorithm, Trap};
 
@@ -69,7 +69,7 @@ fn depth_is_given_back_when_a_call_returns() {
     assert_eq!(outcome.ending, Ending::Returned(vec![]));
 }
 
-/// Functions that recurse for ever with frames as large as an optimiser may be made to make them.
+/// Returns modules that recurse forever with frames as large as an optimizer can be forced to make them.
 fn greedy_frames() -> Vec<(&'static str, String)> {
     let start = r#"func $f (export "run") (param i32)"#;
     let mut all = greedy_signatures(start);
@@ -82,7 +82,7 @@ fn greedy_frames() -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// Frames whose size lies in what is passed and returned.
+/// Returns functions whose frames are large because of parameters and results.
 fn greedy_signatures(start: &str) -> Vec<(&'static str, String)> {
     let many = "i64 ".repeat(100);
     let zeros = "(i64.const 0) ".repeat(100);
@@ -116,7 +116,7 @@ fn greedy_signatures(start: &str) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Frames whose size lies in values that live across the call.
+/// Returns functions whose frames are large because of values that are live across the call.
 fn greedy_values(start: &str) -> Vec<(&'static str, String)> {
     let call = "(call $f (local.get 0))";
     let loads: String = (0..300).map(|i| format!("(i32.load (i32.const {}))", 4 * i)).collect();
@@ -146,7 +146,8 @@ fn greedy_values(start: &str) -> Vec<(&'static str, String)> {
 #[test]
 fn endless_recursion_hits_the_depth_limit_before_the_native_stack() {
     const DEPTH: i32 = 4 << 20;
-    // The native stack is hardly larger than the budget, so a unit is shown to cover a byte of the engine's frames.
+    // The native stack is barely larger than the budget, which shows that one unit covers one byte of the engine's
+    // frames.
     const STACK: usize = DEPTH as usize + (64 << 10);
     on_large_stack(|| {
         for (name, text) in greedy_frames() {
@@ -172,7 +173,7 @@ fn endless_recursion_hits_the_depth_limit_before_the_native_stack() {
 
 #[test]
 fn large_operands_are_charged_before_they_run() {
-    // Each would trap or fail of itself if it ran, and would then not be out of fuel.
+    // Each instruction would trap or fail if it ran, which would not be reported as out of fuel.
     for instruction in [
         "(memory.fill (i32.const 0) (i32.const 0) (i32.const -1))",
         "(memory.copy (i32.const 0) (i32.const 0) (i32.const -1))",

@@ -1,4 +1,4 @@
-//! The bytes that come out.
+//! The bytes of the instrumented module.
 
 use expect_test::expect;
 use sha2::{Digest, Sha256};
@@ -7,7 +7,7 @@ use wasmparser::{Parser, Payload};
 use super::super::METER;
 use super::metered;
 
-/// A guest with a bit of everything that the meter touches.
+/// A guest that uses everything that the meter rewrites.
 const SAMPLE: &str = r#"(module $named
     (import "app_1" "put" (func $put (param i32 i32 i32 i32)))
     (memory (export "memory") 1 1000)
@@ -24,8 +24,8 @@ const SAMPLE: &str = r#"(module $named
             (br_if $l (local.get 0)))
         (if (global.get $g) (then (return) (nop)) (else (unreachable)))))"#;
 
-/// If this fails, the meter has changed: nodes with the old and the new one would disagree about installed modules. Keep
-/// the old meter, and give the new one a new number.
+/// If this test fails, the meter has changed, and nodes with the old and new meters would disagree about installed
+/// modules. Keep the old meter, and give the new one a new version number.
 #[test]
 fn meter_1_writes_these_bytes() {
     assert_eq!(METER, 1);

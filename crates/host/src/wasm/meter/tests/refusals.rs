@@ -1,11 +1,11 @@
-//! Every kind of refusal, with the words a person reads.
+//! Every kind of validation error, with its message.
 
 use expect_test::{Expect, expect};
 
 use super::super::{Error, Policy, instrument};
 use super::{EXPORTS, IMPORTS, policy};
 
-/// What an accepted guest looks like; `more` goes into the module.
+/// Returns a valid guest with `more` inserted into the module.
 fn guest(more: &str) -> String {
     format!(
         r#"(module {more} (memory (export "memory") 1)
@@ -51,7 +51,7 @@ fn invalid() {
     expect!["3: the module is not valid WebAssembly (at byte 9: unexpected end-of-file): it was damaged on the way or its compiler is at fault; build it again"].assert_eq(&refusal(b"\0asm\x01\0\0\0\x01", &policy()));
 }
 
-/// One use each of what guests may not use.
+/// One example of each feature that guests may not use.
 const REFUSED_FEATURES: [&str; 19] = [
     "(func (drop (v128.const i64x2 0 0)))",
     "(func (param v128))",
@@ -135,7 +135,7 @@ fn features() {
     );
 }
 
-/// Limits that are soon exceeded.
+/// Returns a policy with very small limits.
 fn small() -> Policy {
     Policy {
         module_bytes_max: 120,
@@ -321,7 +321,7 @@ fn exports() {
 
 #[test]
 fn a_guest_cannot_name_the_meters_globals() {
-    // In the instrumented module, 0 and 1 would be the meter's.
+    // In the instrumented module, globals 0 and 1 would belong to the meter.
     check(
         &guest("(func (global.set 0 (i64.const 1)))"),
         expect![
@@ -338,7 +338,7 @@ fn a_guest_cannot_name_the_meters_globals() {
 
 #[test]
 fn the_fastest_growing_function_still_fits() {
-    // Two bytes each, which become 26 to 32; see `Policy::function_bytes_max`.
+    // Each instruction grows from 2 bytes to between 26 and 32. See `Policy::function_bytes_max`.
     let text = |count: usize| {
         guest(&format!(
             "(func (param i32) (result i32) (local.get 0) {})",
@@ -362,7 +362,7 @@ fn the_fastest_growing_function_still_fits() {
 #[test]
 fn what_llvm_writes_is_accepted() {
     use wasm_encoder::*;
-    // `call_indirect` with the table's index in five bytes, for the linker to fill in.
+    // LLVM pads the table index of `call_indirect` to five bytes, for the linker to fill in.
     let mut body = Function::new([]);
     body.instructions().i32_const(0);
     body.raw(*b"\x11\x00\x80\x80\x80\x80\x00");

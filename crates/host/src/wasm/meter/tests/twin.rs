@@ -1,4 +1,5 @@
-//! The naive twin: charges each instruction by itself, straight in the global, and checks every time.
+//! A naive reference implementation of the meter. It charges each instruction separately, directly in the global, and
+//! checks the budget every time.
 
 use std::convert::Infallible;
 
@@ -13,7 +14,8 @@ use super::super::features::FEATURES;
 use super::super::guest::Guest;
 use super::{BUDGET_GLOBAL, IMPORTS, policy};
 
-/// The twin of a module that the meter accepts. It has no wrappers: its host charges for imports. It has no depth limit.
+/// Instruments a valid module with the reference meter. The result has no depth limit and no import wrappers, so its
+/// host must charge for imports.
 pub(super) fn twin(module: &[u8]) -> Vec<u8> {
     let guest = Guest::read(module, &policy(), IMPORTS).expect("the meter accepted it");
     let budget = guest.globals.as_ref().map_or(0, |section| section.count());
@@ -53,7 +55,7 @@ impl Twin {
         );
     }
 
-    /// Takes the `i64` on the stack from the budget, and traps below zero.
+    /// Emits code that subtracts `cost` from the budget, and traps if the result is negative.
     fn charge(&self, function: &mut Function, cost: &[Instruction]) {
         function.instruction(&Instruction::GlobalGet(self.budget));
         cost.iter().for_each(|instruction| {
@@ -89,7 +91,7 @@ impl Reencode for Twin {
         after: Option<SectionId>,
         before: Option<SectionId>,
     ) -> Result<(), Error> {
-        // Guests have a memory and export it, so a missing global section would stand just here.
+        // Guests always have a memory and export it, so a missing global section belongs between those two sections.
         if after == Some(SectionId::Memory) && before == Some(SectionId::Export) {
             let mut globals = GlobalSection::new();
             self.global(&mut globals);

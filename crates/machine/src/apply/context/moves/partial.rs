@@ -16,7 +16,7 @@ pub(crate) enum PartChange {
 }
 
 impl<'a> CommandContext<'a> {
-    /// Records that the part under `key` is being carried back to the row `place` of the original table.
+    /// Records that the part under `key` is being propagated back to the row `place` of the original table.
     pub(super) fn note_part(
         &mut self,
         course: Course<'a>,
@@ -39,7 +39,8 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Checks the recorded rows. This must run after all writes were carried back, because a command deletes parts one by one.
+    /// Checks the recorded rows. This must run after all writes were propagated back, because a command deletes parts
+    /// one by one.
     pub(super) fn check_parts(&mut self, moving: &'a Moving) -> Result<(), Misuse> {
         let parts = self.indexing.as_mut().map(|it| std::mem::take(&mut it.parts));
         for ((number, place), change) in parts.into_iter().flatten() {

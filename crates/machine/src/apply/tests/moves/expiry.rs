@@ -1,4 +1,4 @@
-//! The expiry of a row whose deletion cannot be carried back to the previous version.
+//! Tests the expiry of a row whose deletion cannot be propagated back to the previous version.
 
 use super::*;
 use crate::limits::TIMER_PUT_OFF_MS;

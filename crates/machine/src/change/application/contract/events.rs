@@ -1,4 +1,4 @@
-//! In which version a version's events are, and how whoever reads them in an earlier one gets that.
+//! Event versions, and the downcasts that serve consumers of earlier versions.
 
 use std::collections::BTreeMap;
 
@@ -7,29 +7,29 @@ use bytes::Bytes;
 use crate::manifest::Error;
 use crate::{ApplicationVersion, Applications, Catalog, Manifest, Miscast, limits, record, transform};
 
-/// The version of events of which nobody says it.
+/// The event version of a stream that declares none.
 pub const EVENT_VERSION_FIRST: u16 = 1;
 
-/// What a version says of the events that it emits.
+/// A version's declarations about the events that it emits.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EventContract {
-    /// The version of their events, by stream; [`EVENT_VERSION_FIRST`] for one that is not named.
+    /// The event version of each stream. Unlisted streams use [`EVENT_VERSION_FIRST`].
     pub versions: BTreeMap<String, u16>,
-    /// Programs that bring events into versions of before.
+    /// Programs that convert events to earlier versions.
     pub downcasts: Vec<Downcast>,
 }
 record!(EventContract { versions, downcasts });
 
-/// Brings an event's value from one version into an earlier one.
+/// A program that converts an event's value to an earlier version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Downcast {
-    /// The stream.
+    /// The stream's name.
     pub stream: String,
-    /// The version that was emitted.
+    /// The input event version.
     pub from: u16,
-    /// The version that comes out.
+    /// The output event version.
     pub to: u16,
-    /// How, in jq.
+    /// The jq source.
     pub program: String,
 }
 record!(Downcast {
@@ -40,26 +40,26 @@ record!(Downcast {
 });
 
 impl EventContract {
-    /// Whether it says nothing.
+    /// Returns whether the contract declares nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == EventContract::default()
     }
 
-    /// The version in which events of a stream are emitted.
+    /// Returns the version in which a stream's events are emitted.
     #[must_use]
     pub fn version_of(&self, stream: &str) -> u16 {
         self.versions.get(stream).copied().unwrap_or(EVENT_VERSION_FIRST)
     }
 
-    /// Every program, with what it does, for people.
+    /// Returns every downcast program, each with a human-readable description.
     pub(crate) fn programs(&self) -> impl Iterator<Item = (String, &str)> {
         self.downcasts
             .iter()
             .map(|cast| (cast.describe(), cast.program.as_str()))
     }
 
-    /// The programs that bring an event, one after the other, down into a version; none where there is no such way.
+    /// Returns the chain of downcasts from version `from` to version `to`, or `None` if there is no such chain.
     #[must_use]
     pub fn downcasts_of(&self, stream: &str, from: u16, to: u16) -> Option<Vec<&Downcast>> {
         let (mut path, mut at) = (Vec::new(), from);
@@ -67,7 +67,8 @@ impl EventContract {
             let next = self
                 .downcasts
                 .iter()
-                // One that does not go down is refused where it is planned, and must not be followed for ever before that.
+                // Validation rejects a downcast that does not decrease the version, but this can run first and must
+                // terminate.
                 .find(|cast| cast.stream == stream && cast.from == at && cast.to < at && cast.to >= to)?;
             at = next.to;
             path.push(next);
@@ -75,10 +76,10 @@ impl EventContract {
         Some(path)
     }
 
-    /// Checks it in itself and against its version's manifest.
+    /// Validates the contract, on its own and against its version's manifest.
     ///
     /// # Errors
-    /// The first thing that contradicts, with what to do.
+    /// Returns the first problem, with its remedy.
     pub(crate) fn check(&self, manifest: &Manifest) -> Result<(), Error> {
         let count = self.versions.len().max(self.downcasts.len());
         if count > limits::MANIFEST_ITEMS_MAX {
@@ -123,7 +124,7 @@ impl EventContract {
         if self.downcasts.iter().filter(same).count() > 1 {
             return refuse("there is another one from that version".to_owned());
         }
-        // Any two of one stream may follow one another.
+        // All downcasts of a stream may form one chain, so their total number is limited.
         let of_stream = self.downcasts.iter().filter(|other| other.stream == *stream).count();
         if of_stream > limits::UPCASTS_MAX {
             return refuse(format!(
@@ -142,16 +143,16 @@ impl Downcast {
     }
 }
 
-/// How an event that was emitted in one version comes into an earlier one.
+/// A chain of downcasts from one event version to an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WayDown<'c> {
-    /// What runs the programs.
+    /// The version of the transform application that runs the programs.
     transform: &'c ApplicationVersion,
     casts: Vec<&'c Downcast>,
 }
 
 impl WayDown<'_> {
-    /// The value in the earlier version.
+    /// Converts an event's value to the earlier version.
     ///
     /// # Errors
     /// See [`Miscast`].
@@ -160,7 +161,7 @@ impl WayDown<'_> {
     }
 }
 
-/// Runs downcasts on a value, one after the other.
+/// Applies downcasts to a value, in order.
 ///
 /// # Errors
 /// See [`Miscast`].
@@ -181,7 +182,7 @@ pub fn bring_down(
 }
 
 impl Catalog {
-    /// The version in which events of a stream are emitted now, where its application is in service.
+    /// Returns the event version in which the active application version emits to a stream.
     #[must_use]
     pub fn event_version(&self, stream: &str) -> u16 {
         let application = application_of(stream);
@@ -191,8 +192,10 @@ impl Catalog {
         contract.map_or(EVENT_VERSION_FIRST, |contract| contract.events.version_of(stream))
     }
 
-    /// How events of a stream come from one version into an earlier one. As the version in force says, or else the newest
-    /// that was ever in force and says it: it may have been taken back, and its events are there.
+    /// Returns the downcasts between two event versions of a stream.
+    ///
+    /// The active version's downcasts are preferred. Otherwise, they come from the newest formerly active version that
+    /// has them, because the events of a reverted version remain in the stream.
     #[must_use]
     pub fn way_down(&self, stream: &str, from: u16, to: u16) -> Option<WayDown<'_>> {
         let name = application_of(stream);
@@ -206,13 +209,13 @@ impl Catalog {
         })
     }
 
-    /// The version of a stream's events that a consumer is pinned to.
+    /// Returns the event version that a consumer is pinned to, if any.
     #[must_use]
     pub fn pin(&self, stream: &str, consumer: &str) -> Option<u16> {
         self.pins.get(stream)?.get(consumer).copied()
     }
 
-    /// Pins a consumer, or lets it loose.
+    /// Pins a consumer to an event version, or unpins it if `version` is `None`.
     pub(crate) fn set_pin(&mut self, stream: &str, consumer: &str, version: Option<u16>) {
         let Some(version) = version else {
             if let Some(of_stream) = self.pins.get_mut(stream) {
@@ -227,7 +230,7 @@ impl Catalog {
         of_stream.insert(consumer.to_owned(), version);
     }
 
-    /// Consumers that a version of an application would not serve: stream, consumer, the version that it is pinned to.
+    /// Returns the stream, name and pinned version of every consumer that an application version could not serve.
     pub(crate) fn unserved<'c>(
         &'c self,
         manifest: &'c Manifest,
@@ -246,7 +249,7 @@ impl Catalog {
     }
 }
 
-/// The application whose stream it is.
+/// Returns the name of the application that owns a stream.
 fn application_of(stream: &str) -> &str {
     stream.split('.').next().unwrap_or_default()
 }

@@ -1,8 +1,8 @@
-//! What a version promises to those who do not change with it: it takes commands in versions of before, and gives events in
-//! them.
+//! Version contracts, which keep existing clients working by accepting old command versions and serving old event
+//! versions.
 //!
-//! Between the versions lie programs. They are run by an application of their own, installed through the log like any
-//! other, so that two binaries cannot disagree on what a program means, and metered like any other.
+//! jq programs convert between the versions. They run in a dedicated application, which is installed through the log
+//! and metered like any other. Two binaries therefore cannot interpret a program differently.
 
 pub(crate) mod events;
 
@@ -18,45 +18,47 @@ use crate::{
     Manifest, Misuse, NoDocument, Stop, TableIndex, TableMove, Trap, Version, indexes, json, limits, moves, record,
 };
 
-/// Name of the application that runs programs, and of the query by which it is asked.
+/// The name of the application that runs jq programs, and of the query that invokes it.
 pub const TRANSFORM: &str = "transform";
 
-/// How [`TRANSFORM`]'s refusal of a program that cannot be compiled begins.
+/// The prefix of the refusal that [`TRANSFORM`] returns for a program that does not compile.
 const BAD_PROGRAM: &str = r#"{"code":"bad_program""#;
 
-/// What a version promises beside what its manifest says.
+/// The declarations of a version that are not part of its [`Manifest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Contract {
-    /// The version of [`TRANSFORM`] that runs its programs: the one in force when it was planned.
+    /// The version of [`TRANSFORM`] that runs the programs. It is the one that was active when this version was
+    /// planned.
     pub transform: Option<Version>,
-    /// Programs that bring commands into versions that the version takes.
+    /// Programs that convert command payloads to accepted versions.
     pub upcasts: Vec<Upcast>,
-    /// What it says of the events that it emits.
+    /// The versions and downcasts of emitted events.
     pub events: EventContract,
-    /// What payloads of its commands look like, for those who write clients.
+    /// The schemas of command payloads, for client authors.
     pub schemas: Vec<CommandSchema>,
-    /// What is meant to come out otherwise than in the version before, where it is rehearsed.
+    /// The differences from the previous version that a rehearsal should expect.
     pub differences: Vec<DeclaredDifference>,
-    /// Indexes of its tables.
+    /// The secondary indexes of the version's tables.
     pub indexes: Vec<TableIndex>,
-    /// Rows of its tables that come from those of the version before.
+    /// Moves of rows from the previous version's tables.
     pub moves: Vec<TableMove>,
-    /// What its code reads of itself: a JSON object, or nothing.
+    /// The configuration that the version's code can read: a JSON object, or an empty string.
     pub config: String,
-    /// Commands that only its timers can run.
+    /// Commands that only the application's timers can run.
     pub internal: BTreeSet<String>,
 }
 
-/// What one version of a command's payload looks like.
+/// The schema of one payload version of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandSchema {
-    /// The command.
+    /// The command's name.
     pub command: String,
-    /// The version of its payload.
+    /// The payload version.
     pub version: u16,
     /// A JSON Schema.
     pub schema: String,
-    /// Of that part of it that says which payloads are valid: what is only for people may change.
+    /// The digest of the parts of the schema that determine validity. Descriptive parts are excluded, so they may
+    /// change.
     pub constraints: Digest,
 }
 record!(CommandSchema {
@@ -66,7 +68,7 @@ record!(CommandSchema {
     constraints
 });
 
-/// The part of a [`Contract`] that was in the log first.
+/// The part of a [`Contract`] that the original log format contained.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct CommandContract {
     transform: Option<Version>,
@@ -74,16 +76,16 @@ pub(crate) struct CommandContract {
 }
 record!(CommandContract { transform, upcasts });
 
-/// Brings a command's payload from one version into a later one.
+/// A program that converts a command's payload to a later version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upcast {
-    /// The command.
+    /// The command's name.
     pub command: String,
-    /// The version that a client sends.
+    /// The input payload version.
     pub from: u16,
-    /// The version that comes out.
+    /// The output payload version.
     pub to: u16,
-    /// How, in jq.
+    /// The jq source.
     pub program: String,
 }
 record!(Upcast {
@@ -94,13 +96,13 @@ record!(Upcast {
 });
 
 impl Contract {
-    /// Whether it promises nothing.
+    /// Returns whether the contract declares nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Contract::default()
     }
 
-    /// What the cluster must have for it; none: nothing beyond the first level.
+    /// Returns the feature that the contract requires, or `None` if the first level is sufficient.
     pub(crate) fn needs(&self) -> Option<Feature> {
         // The first match is returned, so the highest level comes first.
         let needs = [
@@ -112,7 +114,7 @@ impl Contract {
         needs.into_iter().find_map(|(has, feature)| has.then_some(feature))
     }
 
-    /// The part of it that lies in the log and among the rows by itself.
+    /// Returns the command part, which is encoded separately in the log and in the catalog.
     pub(crate) fn of_commands(&self) -> CommandContract {
         CommandContract {
             transform: self.transform,
@@ -120,19 +122,19 @@ impl Contract {
         }
     }
 
-    /// Puts that part in.
+    /// Replaces the command part.
     pub(crate) fn set_commands(&mut self, part: CommandContract) {
         let CommandContract { transform, upcasts } = part;
         self.transform = transform;
         self.upcasts = upcasts;
     }
 
-    /// Whether commands or events go through programs of it.
+    /// Returns whether the contract has any upcasts or downcasts.
     pub(crate) fn has_casts(&self) -> bool {
         !self.upcasts.is_empty() || !self.events.downcasts.is_empty()
     }
 
-    /// Every program, with what it does, for people.
+    /// Returns every jq program, each with a human-readable description.
     pub fn programs(&self) -> impl Iterator<Item = (String, &str)> {
         let upcasts = self.upcasts.iter().map(|cast| {
             let Upcast {
@@ -151,8 +153,8 @@ impl Contract {
         upcasts.chain(self.events.programs()).chain(conditions).chain(moves)
     }
 
-    /// The programs that bring a command of that version, one after the other, into one that the manifest takes; none
-    /// where there is no such way.
+    /// Returns the chain of upcasts from `version` to a payload version that the manifest accepts, or `None` if there
+    /// is no such chain.
     #[must_use]
     pub fn upcasts_of(&self, manifest: &Manifest, command: &str, version: u16) -> Option<Vec<&Upcast>> {
         let taken = &manifest.command(command)?.versions;
@@ -161,7 +163,8 @@ impl Contract {
             let next = self
                 .upcasts
                 .iter()
-                // One that does not go up is refused where it is planned, and must not be followed for ever before that.
+                // Validation rejects an upcast that does not increase the version, but this can run first and must
+                // terminate.
                 .find(|cast| cast.command == command && cast.from == at && cast.to > at)?;
             at = next.to;
             path.push(next);
@@ -169,13 +172,14 @@ impl Contract {
         Some(path)
     }
 
-    /// Checks the contract in itself and against its version's manifest, as every node does before it takes effect.
+    /// Validates the contract, on its own and against its version's manifest. Every node does so before the contract
+    /// takes effect.
     ///
     /// # Errors
-    /// The first thing that contradicts, with what to do.
+    /// Returns the first problem, with its remedy.
     pub fn check(&self, manifest: &Manifest) -> Result<(), Error> {
         let differences = match self.differences.is_empty() {
-            // Not even the byte that says so: contracts of before are measured as they were.
+            // Do not count an empty list's length byte, so that older contracts have the same size as before.
             true => 0,
             false => self.differences.to_bytes().len(),
         };
@@ -236,7 +240,7 @@ impl Contract {
         self.events.check(manifest)
     }
 
-    /// The schema of a version of a command's payload, where one is given.
+    /// Returns the schema of a command's payload version, if one is declared.
     #[must_use]
     pub fn schema(&self, command: &str, version: u16) -> Option<&CommandSchema> {
         let mut schemas = self.schemas.iter();
@@ -310,24 +314,24 @@ impl Contract {
     }
 }
 
-/// A program was run, and gave nothing.
+/// An error from running a jq program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Miscast {
-    /// It failed on the document, the same on every node.
+    /// The program failed on the document. This is deterministic, so it happens on every node.
     Failed(NoDocument),
-    /// It could not be run, for reasons of this node alone.
+    /// This node could not run the program, for a local reason.
     Stop(Stop),
 }
 
 impl Miscast {
-    /// It failed on the document, in words.
+    /// Creates a deterministic failure with a message.
     #[must_use]
     pub fn said(text: impl Into<String>) -> Miscast {
         Miscast::Failed(NoDocument::Said { text: text.into() })
     }
 }
 
-/// Runs one program on one document.
+/// Runs a jq program on a document.
 ///
 /// # Errors
 /// See [`Miscast`].
@@ -366,7 +370,7 @@ impl From<Trap> for NoDocument {
     }
 }
 
-/// Whether a program can be compiled: it is run on a document that it is not for, and that it then fails on says nothing.
+/// Checks that a program compiles, by running it on an empty object. Runtime failures on that input are ignored.
 ///
 /// # Errors
 /// See [`Miscast`].
@@ -377,7 +381,8 @@ pub fn compiles(
 ) -> Result<(), Miscast> {
     let mut tried = transform(version, applications, program, b"{}");
     if tried == Err(Miscast::Failed(NoDocument::TooDeep)) {
-        // It may go deep on a document that it is not for, and must not where it is compiled only.
+        // The recursion may be caused by the dummy input. Try again in a way that compiles the program without running
+        // it.
         applications.end_entry();
         tried = transform(version, applications, &format!("empty | ({program}\n)"), b"{}");
     }
@@ -388,22 +393,23 @@ pub fn compiles(
     }
 }
 
-/// What the query of [`TRANSFORM`] takes: the program's length as four bytes, least first, the program, the document.
+/// Encodes the payload of the [`TRANSFORM`] query: the program's length as a little-endian `u32`, the program, and the
+/// document.
 fn question(program: &str, document: &[u8]) -> Vec<u8> {
-    // Bounded where it was planned.
+    // The program's length was limited when its version was planned.
     let length = u32::try_from(program.len()).unwrap_or(u32::MAX).to_le_bytes();
     [&length, program.as_bytes(), document].concat()
 }
 
 impl Catalog {
-    /// What a version of an application promises, if it does.
+    /// Returns the contract of an application version, if it has one.
     #[must_use]
     pub fn contract(&self, application: &str, version: Version) -> Option<&Contract> {
         self.contracts.get(application)?.get(&version)
     }
 
-    /// An application that has programs for [`TRANSFORM`] to run, if there is one, and what those are, each with its version.
-    /// Those of versions that answer no longer count too: events that they emitted may be read through them.
+    /// Returns an application that needs [`TRANSFORM`], if any, with the version and description of each of its
+    /// programs. Inactive versions count too, because their events may still be read through their downcasts.
     #[must_use]
     pub(crate) fn needs_transform(&self) -> Option<(&str, Vec<(Version, String)>)> {
         let needs = |contract: &&Contract| contract.transform.is_some();
@@ -416,7 +422,7 @@ impl Catalog {
         Some((name, programs.collect()))
     }
 
-    /// The version of [`TRANSFORM`] that runs a contract's programs.
+    /// Returns the version of [`TRANSFORM`] that runs a contract's programs.
     #[must_use]
     pub fn transform_of(&self, contract: &Contract) -> Option<&ApplicationVersion> {
         self.applications.get(TRANSFORM)?.versions.get(&contract.transform?)
@@ -485,7 +491,7 @@ mod tests {
             ..at.clone()
         };
         assert!(check(with(1, &unfit, "")).is_err_and(|why| why.contains("names no difference")));
-        // Only a condition is a program, and needs what runs programs.
+        // Only a difference with a condition has a program, and needs the transform application.
         let count = |when| with(1, &at, when).programs().count();
         assert_eq!((count(""), count("true")), (0, 1));
     }
@@ -498,7 +504,7 @@ mod tests {
         assert_eq!(path(&casts, 1), Some(vec![2, 4]));
         assert_eq!(path(&casts, 5), None);
         assert_eq!(path(&[(1, 2)], 1), None);
-        // Not checked yet, they must not be followed for ever.
+        // Cycles must terminate even though the contract is not validated yet.
         assert_eq!(path(&[(1, 2), (2, 1)], 1), None);
         assert_eq!(path(&[(1, 1)], 1), None);
         assert_eq!(contract(&casts).upcasts_of(&manifest(&[4]), "open", 1), None);

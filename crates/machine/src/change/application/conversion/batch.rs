@@ -1,4 +1,4 @@
-//! Rows brought into the newest shape, a batch an entry.
+//! Applies one batch of a row conversion per entry.
 
 use bytes::Bytes;
 
@@ -9,29 +9,29 @@ use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
 use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, StateError, StateRead, TableId, limits};
 
-/// The rows of a table that an entry looks at.
+/// The rows that one entry examines.
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) rows: Vec<(Bytes, Row)>,
-    /// Whether there are more behind them.
+    /// Whether more rows follow.
     pub(crate) more: bool,
 }
 
-/// What came of them.
+/// The result of converting a batch.
 #[derive(Default)]
 struct Converted {
     rows: Vec<(Bytes, Row)>,
     failed: Vec<(Bytes, Failure)>,
-    /// So many of them were looked at before what they came to was enough for one entry.
+    /// The number of rows examined before the output reached the entry's size limit.
     looked: u64,
-    /// The last of these.
+    /// The key of the last examined row.
     last: Option<Bytes>,
-    /// What indexes have of them since: another version may have listed them.
+    /// The resulting index updates. Another version's converter may have produced the existing entries.
     indexes: (Option<Box<Indexing>>, Effects),
 }
 
 impl Machine {
-    /// Converts the next rows of a table, or says why not.
+    /// Converts the next batch of a table's rows, or rejects the entry.
     pub(crate) fn convert_rows(
         &mut self,
         index: Index,
@@ -39,7 +39,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let name = &convert.application;
-        // What is due is decided here, and the same on every node; the entry only says how much of it.
+        // Apply determines the next batch, identically on every node. The entry only chooses its size.
         let due = next_batch(&self.catalog, name, convert.rows);
         let catalog = self.catalog.clone();
         let known = Tables::of(&catalog, name).and_then(|tables| Some((tables.id(&convert.table)?, tables)));
@@ -67,7 +67,8 @@ impl Machine {
             for (key, failure) in converted.failed {
                 conversion.note_failure(key, failure.to_string());
             }
-            // What nodes did alike is part of what they compare, and the reasons for people are not.
+            // The progress is part of the digest that the nodes compare. Human-readable reasons are not, from
+            // `WordlessDigests` on.
             let mut said = conversion.clone();
             if catalog.has(Feature::WordlessDigests) {
                 said.samples.clear();
@@ -77,7 +78,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Those of the rows that had another shape, in the newest.
+    /// Converts those rows that are not in the target shape yet.
     fn converted(
         &self,
         (tables, id): (&Tables<'_>, TableId),
@@ -120,13 +121,13 @@ impl Machine {
     }
 }
 
-/// The rows behind a key: as many as are asked for, and as one entry may look at.
+/// Returns up to `rows` rows after the key `after`, within the limits of one entry.
 pub(crate) fn next_rows(state: &dyn StateRead, table: TableId, after: &[u8], rows: u64) -> Result<Found, StateError> {
     let most = usize::try_from(rows).unwrap_or(usize::MAX);
     let most = most.min(limits::CONVERT_ROWS_MAX);
     let mut start = after.to_vec();
     if !start.is_empty() {
-        // The first key behind it.
+        // Appending a zero byte gives the smallest key after it.
         start.push(0);
     }
     let mut found = Found::default();

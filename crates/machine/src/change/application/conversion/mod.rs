@@ -1,7 +1,7 @@
-//! Rows brought into the newest shape, batch after batch, once there is no way back: what is asked for and how far it is.
+//! Background conversion of rows to the current shape, which runs in batches once an upgrade can no longer be reverted.
 //!
-//! A switch never waits for it, since each row is converted as it is read. It is there so that no row lies in an old shape for
-//! ever, and a version that was taken back can be let go.
+//! A switch never waits for it, because rows are also converted when they are read. It ensures that old shapes
+//! eventually disappear, so that reverted versions can be retired.
 
 mod batch;
 
@@ -18,28 +18,28 @@ pub(crate) use batch::next_rows;
 /// The conversions of an application, by table.
 pub type Conversions = BTreeMap<String, Conversion>;
 
-/// How far the rows of one table are.
+/// The progress of one table's conversion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conversion {
-    /// The shape that they come to have.
+    /// The target shape.
     pub to: Shape,
-    /// All rows up to this key were looked at.
+    /// The last key that was examined.
     pub reached: Bytes,
-    /// So many rows were looked at.
+    /// The number of rows examined.
     pub looked: u64,
-    /// So many of them were converted.
+    /// The number of rows converted.
     pub converted: u64,
-    /// So many could not be, and lie as they did.
+    /// The number of rows that could not be converted. They remain unchanged.
     pub failed: u64,
-    /// Some of those.
+    /// A sample of the failed rows.
     pub samples: Vec<Unconverted>,
-    /// Log time at which it began.
+    /// The log time at which the conversion started.
     pub since: TimeMs,
-    /// Log time at which the last row was looked at.
+    /// The log time at which the conversion finished, if it has.
     pub done: Option<TimeMs>,
-    /// Whether it waits for an operator.
+    /// Whether an operator has paused the conversion.
     pub paused: bool,
-    /// Rows a second that the leader looks at, at most.
+    /// The maximum number of rows that the leader examines per second.
     pub rate: u64,
 }
 record!(Conversion {
@@ -55,18 +55,18 @@ record!(Conversion {
     rate
 });
 
-/// A row that could not be brought into the newest shape.
+/// A row that could not be converted to the current shape.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unconverted {
-    /// Its key.
+    /// The row's key.
     pub key: Bytes,
-    /// Why, for people.
+    /// A human-readable reason.
     pub why: String,
 }
 record!(Unconverted { key, why });
 
 impl Unconverted {
-    /// With a reason that is cut to what is kept of it: it may be the application's own words.
+    /// Creates a record, truncating the reason, which may come from the application and have any length.
     pub(crate) fn new(key: Bytes, mut why: String) -> Unconverted {
         let most = limits::SAMPLE_BYTES_MAX.min(why.len());
         let end = (0..=most).rev().find(|end| why.is_char_boundary(*end));
@@ -75,18 +75,16 @@ impl Unconverted {
     }
 }
 
-/// Brings the next rows of a table into the newest shape.
+/// An entry that converts the next batch of a table's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConvertRows {
-    /// The application.
     pub application: String,
-    /// The table.
     pub table: String,
-    /// The shape.
+    /// The target shape.
     pub to: Shape,
-    /// How far it must be, so that a batch of an earlier leader does nothing.
+    /// The key that the conversion must have reached. This makes an outdated batch from a former leader a no-op.
     pub after: Bytes,
-    /// Rows to look at, at most.
+    /// The maximum number of rows to examine.
     pub rows: u64,
 }
 record!(ConvertRows {
@@ -97,14 +95,13 @@ record!(ConvertRows {
     rows
 });
 
-/// Pauses or resumes the conversions of an application, or sets their pace.
+/// An entry that pauses, resumes or throttles an application's conversions, moves and index backfills.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SteerConversion {
-    /// The application.
     pub application: String,
-    /// Whether they are paused; none: as they are.
+    /// The new paused state, or `None` to leave it unchanged.
     pub paused: Option<bool>,
-    /// Rows a second; none: as before.
+    /// The new limit in rows per second, or `None` to leave it unchanged.
     pub rate: Option<u64>,
 }
 record!(SteerConversion {
@@ -129,7 +126,7 @@ impl Conversion {
         }
     }
 
-    /// A row could not be converted.
+    /// Records a row that could not be converted.
     pub(crate) fn note_failure(&mut self, key: Bytes, why: String) {
         self.failed += 1;
         if self.samples.len() < limits::CONVERSION_SAMPLES_MAX {
@@ -138,8 +135,8 @@ impl Conversion {
     }
 }
 
-/// Begins the conversion of each table whose rows may lie in another shape than the version has that is here to stay.
-/// `from` is the version before it; none: it was installed, anew perhaps.
+/// Starts converting every table whose rows may differ in shape from the newly finalized version. `from` is the
+/// previous version, or `None` after an installation or reinstallation.
 pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Option<Version>) {
     let Some(application) = catalog.applications.get(name) else {
         return;
@@ -157,7 +154,7 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
             let before = catalog.spec_in(&version.manifest, &table.name);
             before.is_some_and(|before| before.shape != table.shape)
         };
-        // Rows of a table that the version before did not name lie as one before that left them.
+        // If the previous version did not declare the table, its rows have the shapes of still earlier versions.
         let names_it = |from: &Version| {
             let from = application.versions.get(from);
             from.is_some_and(|from| from.manifest.table(&table.name).is_some())
@@ -183,7 +180,8 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
     }
 }
 
-/// A version was taken back: what it wrote lies in its shape, so that the tables that it reshaped are looked at anew.
+/// Restarts the conversion of the tables that a reverted version reshaped, because the rows that it wrote still have
+/// its shapes.
 pub(crate) fn begin_again(catalog: &mut Catalog, time: TimeMs, name: &str, reverted: Version) {
     let Some(application) = catalog.applications.get(name) else {
         return;
@@ -201,7 +199,7 @@ pub(crate) fn begin_again(catalog: &mut Catalog, time: TimeMs, name: &str, rever
     }
 }
 
-/// Steers the conversions of an application, or says why not.
+/// Pauses, resumes or throttles an application's background row processing, or rejects the request.
 pub(crate) fn steer(catalog: &mut Catalog, index: Index, steer: &SteerConversion) -> Decision {
     let moves = catalog.moves.get_mut(&steer.application);
     let moving = moves.and_then(|moves| moves.running.as_mut());
@@ -238,7 +236,7 @@ pub(crate) fn steer(catalog: &mut Catalog, index: Index, steer: &SteerConversion
     Decision::Done { index }
 }
 
-/// The next batch of an application's rows, if one is due; `rows` of it at most.
+/// Returns the entry that converts the application's next batch of at most `rows` rows, if one is due.
 #[must_use]
 pub fn next_batch(catalog: &Catalog, name: &str, rows: u64) -> Option<ConvertRows> {
     let application = catalog.applications.get(name)?;

@@ -1,8 +1,8 @@
-//! Rehearsal of a new version on the real commands, before it takes over: what is asked for, and what was found.
+//! Rehearsals, which run a new version on live commands before its switch: their plans and their results.
 //!
-//! A rehearsal goes by windows. The leader opens one after the other with entries that name the nodes to rehearse in it; each
-//! of these says what it found in a window once the next one is open. A window counts as soon as all of its nodes have said the
-//! same of it.
+//! A rehearsal proceeds in windows. The leader opens each window with an entry that names the nodes that rehearse in
+//! it. Each of these nodes reports its findings once the next window has opened. A window counts when all of its nodes
+//! have reported the same digest.
 
 mod schedule;
 mod trial;
@@ -21,19 +21,19 @@ pub(in crate::change::application) use windows::{blockers, choose, is_ready};
 pub(in crate::change) use windows::{end_rehearsal, unlike};
 pub(crate) use windows::{open_window, rehearsed};
 
-/// What a rehearsal must have seen before the switch may come.
+/// The conditions that a rehearsal must meet before the switch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RehearsalPlan {
-    /// So many commands must have been rehearsed.
+    /// The minimum number of rehearsed commands.
     pub commands: u64,
-    /// For so many milliseconds of log time it must have gone on.
+    /// The minimum duration, in milliseconds of log time.
     pub for_ms: u64,
-    /// One in so many commands is rehearsed; 1: every one.
+    /// The sampling interval: one in this many commands is rehearsed.
     pub one_in: u64,
-    /// So many commands may come out otherwise, beside those that do so as expected. None on which only the new version fails
-    /// is among them, where the plan is `thorough`.
+    /// The maximum number of commands with unexpected differences. If the plan is `thorough`, a failure of only the new
+    /// version blocks the switch regardless of this limit.
     pub differences_max: u64,
-    /// What is meant to come out otherwise.
+    /// Intended differences, which do not count towards the limit.
     pub expected: Vec<Expected>,
 }
 record!(RehearsalPlan {
@@ -45,8 +45,8 @@ record!(RehearsalPlan {
 });
 
 impl RehearsalPlan {
-    /// Added to `commands` to ask for a rehearsal that never completes, so that the version cannot switch. The client aborts the
-    /// change once it has seen the requested number. Every release accepts such a plan.
+    /// Added to `commands` to request a rehearsal that never completes, so that the version cannot switch. The client
+    /// aborts the change once it has seen the requested number. Every release accepts such a plan.
     pub const ENDLESS: u64 = 1 << 50;
 
     /// Returns the number of commands that the operator asked for, against which progress is shown.
@@ -69,26 +69,26 @@ impl Safeguards {
     }
 }
 
-/// Where two versions may come to different ends.
+/// A part of a command's result in which two versions can differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Aspect {
-    /// The reply to a command of that name: applied or refused, and with what.
+    /// The reply to the named command: whether it was applied or refused, and its content.
     Reply,
-    /// The events of a command in the stream of that name.
+    /// The events that a command emits to the named stream.
     Events,
-    /// The rows that a command writes in the table of that name, in the shape of the version before.
+    /// The rows that a command writes to the named table, compared in the previous version's shape.
     Rows,
-    /// Documents of the table of that name that the new version writes, brought into the old shape and back again.
+    /// The documents that the new version writes to the named table, after a round trip through the old shape.
     WayBack,
-    /// The timers that a command of that name schedules or cancels.
+    /// The timers that the named command schedules or cancels.
     Timers,
-    /// The expiry times of rows in the table of that name.
+    /// The expiry times of rows in the named table.
     Expiry,
 }
 numbered!(Aspect { Reply = 1, Events = 2, Rows = 3, WayBack = 4, Timers = 5, Expiry = 6 });
 
 impl Aspect {
-    /// Every one, with its word.
+    /// Every aspect, with its keyword.
     pub const ALL: [(Aspect, &str); 6] = [
         (Aspect::Reply, "reply"),
         (Aspect::Events, "events"),
@@ -111,7 +111,7 @@ impl Aspect {
         Aspect::ALL.into_iter().filter(is_known).collect()
     }
 
-    /// Its word.
+    /// Returns the aspect's keyword.
     #[must_use]
     pub fn word(self) -> &'static str {
         let found = Aspect::ALL.iter().find(|(aspect, _)| *aspect == self);
@@ -119,15 +119,15 @@ impl Aspect {
     }
 }
 
-/// A difference that is meant to be: written `reply:transfer` for all of it, or `rows:accounts/balance` for what lies in the
-/// JSON documents there, by a pointer (RFC 6901).
+/// An intended difference between two versions. `reply:transfer` covers a whole reply, and `rows:accounts/balance`
+/// covers only the part of the documents that the JSON pointer (RFC 6901) selects.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expected {
-    /// Where.
+    /// The kind of result that may differ.
     pub aspect: Aspect,
     /// The command's, stream's or table's name.
     pub name: String,
-    /// The JSON pointer to what may differ; empty: all.
+    /// The JSON pointer to the part that may differ. If empty, the whole value may differ.
     pub pointer: String,
 }
 record!(Expected { aspect, name, pointer });
@@ -139,7 +139,7 @@ impl fmt::Display for Expected {
 }
 
 impl Expected {
-    /// Whether it is written as it is read, and of a size that the log takes.
+    /// Returns whether the value survives formatting and parsing, which also enforces the size limits.
     pub(crate) fn is_sound(&self) -> bool {
         self.to_string().parse().as_ref() == Ok(self)
     }
@@ -170,51 +170,50 @@ impl FromStr for Expected {
     }
 }
 
-/// A difference that a version's own manifest declares.
+/// An intended difference that a version declares in its manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeclaredDifference {
-    /// Where.
+    /// The location of the difference.
     pub at: Expected,
-    /// When it is meant to be, in jq; empty: always.
+    /// A jq condition under which the difference is expected. If empty, it is always expected.
     pub when: String,
 }
 record!(DeclaredDifference { at, when });
 
 impl DeclaredDifference {
-    /// Whether it has a condition that says nothing.
+    /// Returns whether the condition consists only of whitespace.
     pub(crate) fn is_blank(&self) -> bool {
         !self.when.is_empty() && self.when.trim().is_empty()
     }
 
-    /// The condition, if there is one, with what it is, for people.
+    /// Returns the condition, if any, with a human-readable description.
     pub(crate) fn program(&self) -> Option<(String, &str)> {
         let what = || format!("the condition of the expected difference {}", self.at);
         (!self.when.is_empty()).then(|| (what(), self.when.as_str()))
     }
 }
 
-/// The leader opens a window: from the next entry on these nodes rehearse. The window before is closed.
+/// The leader's entry that closes the current window and opens a new one, starting with the next entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenWindow {
-    /// Of which change.
+    /// The change that is rehearsed.
     pub change: ChangeId,
-    /// The window that is open, so that two leaders do not open two; 0: none.
+    /// The window that must currently be open, or 0 for none. This prevents two leaders from each opening a successor.
     pub after: Index,
-    /// Who rehearses.
+    /// The nodes that rehearse in the new window.
     pub nodes: BTreeSet<NodeId>,
 }
 record!(OpenWindow { change, after, nodes });
 
-/// A node says what it found in a window.
+/// A node's report of its findings in one window.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rehearsed {
-    /// Who.
+    /// The reporting node.
     pub node: NodeId,
-    /// Of which change.
+    /// The change that is rehearsed.
     pub change: ChangeId,
     /// The entry that opened the window.
     pub window: Index,
-    /// What it found.
     pub findings: Findings,
 }
 record!(Rehearsed {
@@ -224,21 +223,22 @@ record!(Rehearsed {
     findings
 });
 
-/// What came of the commands of one window, or of many.
+/// The results of the commands in one or more windows.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Findings {
-    /// Commands that were rehearsed.
+    /// The number of rehearsed commands.
     pub commands: u64,
-    /// Those of them that came out otherwise, and not only as expected.
+    /// The number of commands with at least one unexpected difference.
     pub differed: u64,
-    /// Those that came out otherwise as expected, and in no other way.
+    /// The number of commands with only expected differences.
     pub expected: u64,
-    /// Those on which only the new version failed, or wrote what it could not read again; they are among `differed`.
+    /// The number of commands on which only the new version failed, or wrote a document that it could not read back.
+    /// These are included in `differed`.
     pub trapped: u64,
-    /// Of all that the new version answered, wrote and emitted: where two nodes have different ones, it is not
+    /// The digest of the new version's replies, writes and events. If it differs between two nodes, the version is not
     /// deterministic.
     pub digest: StateDigest,
-    /// Some that differed.
+    /// A sample of the commands that differed.
     pub samples: Vec<Sample>,
 }
 record!(Findings {
@@ -251,8 +251,8 @@ record!(Findings {
 });
 
 impl Findings {
-    /// Adds what came of another window. Of the samples those are kept that tell most, where the plan is `thorough`, and else the
-    /// first.
+    /// Adds the findings of another window. If the plan is `thorough`, the most informative samples are retained, and
+    /// otherwise the earliest ones.
     pub(crate) fn fold(&mut self, other: Findings, thorough: bool, aspects: &[(Aspect, &str)]) {
         self.commands = self.commands.saturating_add(other.commands);
         self.differed = self.differed.saturating_add(other.differed);
@@ -265,7 +265,7 @@ impl Findings {
         self.samples.truncate(limits::REHEARSAL_SAMPLES_MAX);
     }
 
-    /// Within the limits that any honest node keeps.
+    /// Returns whether the findings are within the size limits that every correct node observes.
     pub(crate) fn is_sound(&self) -> bool {
         let fits = |sample: &Sample| {
             sample.what.len() <= limits::SAMPLE_BYTES_MAX && sample.command.len() <= limits::NAME_BYTES_MAX
@@ -274,18 +274,18 @@ impl Findings {
     }
 }
 
-/// What came of a rehearsal, in short.
+/// A summary of a rehearsal's results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tally {
-    /// Commands that were rehearsed.
+    /// The number of rehearsed commands.
     pub commands: u64,
-    /// Those that came out otherwise, and not only as expected.
+    /// The number of commands with at least one unexpected difference.
     pub differed: u64,
-    /// Those that did so only as expected.
+    /// The number of commands with only expected differences.
     pub expected: u64,
-    /// Those on which only the new version failed.
+    /// The number of commands on which only the new version failed.
     pub trapped: u64,
-    /// Whether the plan looks at all that is a failure, and not only at traps.
+    /// Whether the plan considers all failures, and not only traps.
     pub thorough: bool,
 }
 record!(Tally {
@@ -333,17 +333,17 @@ impl fmt::Display for Tally {
     }
 }
 
-/// A command that came out otherwise.
+/// A command whose result differed between the two versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample {
-    /// The entry.
+    /// The entry that contains the command.
     pub index: Index,
-    /// The command's place in it, from 0.
+    /// The command's zero-based position within the entry.
     pub place: u64,
     /// The command's name.
     pub command: String,
-    /// Both ends, for people. Each difference begins with its place: as [`Expected`] is written, or [`Sample::FAILURE`] with the
-    /// failure's code where only the new version failed.
+    /// A human-readable description of both results. Each difference starts with its location, in the syntax of
+    /// [`Expected`]. If only the new version failed, it starts with [`Sample::FAILURE`] and the failure's code.
     pub what: String,
 }
 record!(Sample {
@@ -354,10 +354,10 @@ record!(Sample {
 });
 
 impl Sample {
-    /// Stands before the code of a failure, as the word of an [`Aspect`] does before a name.
+    /// The prefix of a failure code. It is used like the keyword of an [`Aspect`].
     pub const FAILURE: &'static str = "failure";
 
-    /// The places that it tells of.
+    /// Returns the locations of the differences that the sample describes.
     fn places<'s>(&'s self, aspects: &'s [(Aspect, &str)]) -> impl Iterator<Item = &'s str> {
         let first_words = self.what.split("; ").filter_map(|part| part.split(' ').next());
         first_words.filter(|place| {
@@ -366,8 +366,8 @@ impl Sample {
         })
     }
 
-    /// As many as are kept, those first that tell most: of each place where a command comes out otherwise one before a second
-    /// one of the same, and among these failures before what is merely different.
+    /// Returns the most informative samples, up to the limit. The first sample for each command and location ranks
+    /// before any second one. Within each rank, failures come before other differences.
     #[must_use]
     pub fn telling_first(samples: Vec<Sample>) -> Vec<Sample> {
         Sample::ranked(samples, &Aspect::ALL)
@@ -394,24 +394,24 @@ impl Sample {
     }
 }
 
-/// How far a rehearsal has come.
+/// The progress of a rehearsal.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Rehearsal {
-    /// The window that is open, by the entry that opened it.
+    /// The open window, identified by the entry that opened it.
     pub open: Option<Index>,
-    /// The open window, and those of which not every node has said what it found.
+    /// The open window, and the closed windows that still lack a node's report.
     pub windows: BTreeMap<Index, Window>,
-    /// Log time at which the first window was opened.
+    /// The log time at which the first window opened.
     pub since: Option<TimeMs>,
-    /// Log time at which the last window that counts was closed.
+    /// The log time at which the latest counted window closed.
     pub until: Option<TimeMs>,
-    /// Of all windows that count.
+    /// The combined findings of all counted windows.
     pub found: Findings,
-    /// A window of which two nodes said two things.
+    /// A window for which two nodes reported different digests, if any.
     pub unlike: Option<Index>,
-    /// What comes out otherwise is as it should be, an operator said.
+    /// Whether an operator has approved the differences.
     pub approved: bool,
-    /// What came of the stored rows, where they are looked at too.
+    /// The verification of stored rows, if the plan requests it.
     pub data: Verification,
 }
 record!(Rehearsal {
@@ -425,40 +425,41 @@ record!(Rehearsal {
     data
 });
 
-/// One window.
+/// A range of the log that some nodes rehearse.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Window {
-    /// Who rehearses in it.
+    /// The nodes that rehearse in this window.
     pub nodes: BTreeSet<NodeId>,
-    /// Log time at which it was closed.
+    /// The log time at which the window closed.
     pub closed: Option<TimeMs>,
-    /// What nodes found.
+    /// The reports received so far.
     pub found: BTreeMap<NodeId, Findings>,
 }
 record!(Window { nodes, closed, found });
 
 impl Rehearsal {
-    /// Milliseconds of log time that it has gone on for.
+    /// Returns the rehearsal's duration in milliseconds of log time.
     #[must_use]
     pub fn lasted_ms(&self) -> u64 {
         let (since, until) = (self.since.unwrap_or_default(), self.until.unwrap_or_default());
         until.0.saturating_sub(since.0)
     }
 
-    /// Whether it has seen all that was asked for.
+    /// Returns whether the rehearsal has reached the planned number of commands and duration.
     #[must_use]
     pub fn has_seen_enough(&self, plan: &RehearsalPlan) -> bool {
         self.until.is_some() && self.found.commands >= plan.commands && self.lasted_ms() >= plan.for_ms
     }
 
-    /// Whether the switch may come, for all that the rehearsal has to say, if one was asked for.
+    /// Returns whether the rehearsal permits the switch.
     #[must_use]
     pub fn has_passed(&self, asked: &Safeguards) -> bool {
         let has_seen_enough = |plan| self.has_seen_enough(plan);
         self.unlike.is_none() && asked.rehearse.as_ref().is_none_or(has_seen_enough) && !self.waits_for_approval(asked)
     }
 
-    /// Whether more came out otherwise than may, or the new version alone failed, and nobody has said that it should.
+    /// Returns whether the switch needs an approval that has not been given, because of too many differences or a
+    /// failure of only the new version.
     #[must_use]
     pub fn waits_for_approval(&self, asked: &Safeguards) -> bool {
         let Findings { differed, trapped, .. } = self.found;
@@ -579,7 +580,7 @@ mod tests {
         found.fold(with(later.clone()), true, &Aspect::ALL);
         assert_eq!(of(&found)[..6], [21, 0, 20, 22, 1, 2]);
         assert_eq!(found.samples.len(), limits::REHEARSAL_SAMPLES_MAX);
-        // As it was before plans were thorough.
+        // A plan that is not `thorough` retains the earliest samples.
         let mut found = with(first);
         found.fold(with(later), false, &Aspect::ALL);
         assert_eq!(

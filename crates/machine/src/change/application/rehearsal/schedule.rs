@@ -1,4 +1,4 @@
-//! The timers and row expiries that a rehearsed command leaves behind under each version.
+//! The timers and row expiry times that result from a rehearsed command under each version.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(super) fn schedules(
 ) -> Result<(Schedule, Schedule), Stop> {
     let manifest = &tables.version.manifest;
     let timers = key_of(&manifest.application, b"");
-    // Expiries of moved rows are carried back to the tables of the active version, and compared there.
+    // The expiry times of moved rows are propagated back to the active version's tables, and are compared there.
     let expiries = manifest.tables.iter().filter_map(|table| {
         let owner = owner_of_rows(&manifest.application, tables.id(&table.name)?);
         Some((&table.name, key_of(&owner, b"")))

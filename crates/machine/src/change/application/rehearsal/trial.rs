@@ -1,4 +1,4 @@
-//! A command tried under the version that is to come, from the very state that it is applied to.
+//! Runs a command under the upcoming version, against the same state as the real execution.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use crate::{
     Misuse, Outcome, Rehearser, Schedule, StateRead, TableId, Trial, Upgrade,
 };
 
-/// Tables that only the new version has get their ids when it takes over. Until then they are these and those below, which
-/// no table ever has, so that they are empty.
+/// The highest placeholder id for tables that only the new version declares, which get their real ids at the switch.
+/// Placeholders count down from this id. No real table uses them, so they read as empty.
 const NOT_YET: TableId = TableId(u32::MAX);
 
 impl Machine {
-    /// Tries a command under the version that a change will bring, if this node is to do so now. `real` is how it ended under
-    /// the version in force; nothing of that has reached the state yet.
+    /// Runs a command under the upcoming version, if this node is rehearsing it. `real` is the result under the active
+    /// version, which has not reached the state yet.
     pub(crate) fn rehearse(
         &self,
         request: &RequestView<'_>,
@@ -37,7 +37,7 @@ impl Machine {
         if !rehearser.wants(id, window, place.0, place.1) {
             return;
         }
-        // What would stop the node in apply only ends this trial: all of it is thrown away.
+        // An error that would stop the node during apply only ends the trial, because a trial's effects are discarded.
         let read = &*world.txn;
         let tried =
             Stop::caught(|| self.try_out(request, place, (id, upgrade), (tables, real), (read, &mut *rehearser)));
@@ -108,7 +108,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Opens the window that the catalog says was opened by the entry at `index`, and knows whether any is open.
+    /// Notifies the rehearser of a window that the entry at `index` has opened, and updates the cached `rehearsing`
+    /// flag.
     pub(crate) fn settle_rehearsals(&mut self, index: Index, world: &mut World<'_>) {
         if let Some(rehearser) = world.rehearser.as_deref_mut() {
             for (id, rehearsal) in &self.catalog.rehearsals {
@@ -122,16 +123,16 @@ impl Machine {
     }
 }
 
-/// Stream, key and value.
+/// An event's stream, key and value.
 type EventSeen = (String, Option<Bytes>, Bytes);
 
-/// The window of that application's change that is open.
+/// Returns the open rehearsal window of the application's running change, if any.
 fn open_window<'c>(catalog: &'c Catalog, application: &str) -> Option<(ChangeId, &'c Upgrade, Index)> {
     let (id, _, upgrade) = catalog.running_change(application)?;
     Some((id, upgrade, catalog.rehearsals.get(&id)?.open?))
 }
 
-/// The tables of the new version: those that are there, and ids for those that are not.
+/// Returns the new version's table ids, with placeholders for the tables that do not exist yet.
 fn ids_to_come(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>) -> BTreeMap<String, TableId> {
     let application = catalog.applications.get(&upgrade.application);
     let version = application.and_then(|application| application.versions.get(&upgrade.to));
@@ -145,7 +146,8 @@ fn ids_to_come(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>) -> BTr
     ids.collect()
 }
 
-/// What the new version did, in the shapes of the one before; and the documents that change on the way there and back.
+/// Converts the new version's effects to the previous version's shapes and event versions. Also returns the documents
+/// that do not survive the round trip.
 fn seen_from_before<'a>(
     context: &mut CommandContext<'a>,
     before: &'a ApplicationVersion,
@@ -173,7 +175,7 @@ fn seen_from_before<'a>(
     };
     let moving = tables.moving();
     for (id, key, row) in effects.writes.all() {
-        // What was written where rows move to was carried back, and is seen there.
+        // Writes to the target of a move were propagated back, and are compared in the source table.
         let has_moved = moving.is_some_and(|moving| moving.is_target(id));
         let before_moving = || moving.and_then(|moving| moving.name_before(id));
         let Some((name, old)) = tables
@@ -225,7 +227,7 @@ fn failed(failure: Failure) -> End {
     }
 }
 
-/// What the new version emitted, in the versions of the one before, where a program brings it down.
+/// Returns the new version's events, downcast to the previous version's event versions where a downcast exists.
 fn events_from_before(
     context: &mut CommandContext<'_>,
     before: &ApplicationVersion,
@@ -260,7 +262,7 @@ fn events_of(effects: &Effects, manifest: &Manifest) -> Vec<EventSeen> {
 }
 
 impl Played<'_> {
-    /// All of it, for somebody who keeps it.
+    /// Returns an owned copy of the result.
     fn end(&self, tables: &Tables<'_>) -> End {
         let mut end = End {
             outcome: self.outcome.clone(),

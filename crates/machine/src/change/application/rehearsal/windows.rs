@@ -1,4 +1,4 @@
-//! What a rehearsal does next, and what it says for the switch.
+//! Scheduling of rehearsal windows, and the blockers that a rehearsal places on the switch.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,19 @@ use crate::{
     Rehearsal, RehearsalPlan, Rehearsed, Stage, Tally, TimeMs, Window, indexes, limits, moves,
 };
 
-/// So many nodes rehearse, where there are as many beside the leader: what only one finds could be that node's own affair.
+/// The number of nodes that rehearse, if that many are available besides the leader. A finding of a single node could
+/// be specific to that node.
 const NODES: usize = 2;
 
-/// The window that the leader opens next, if there is to be another one. The leader itself rehearses only where nobody else
-/// can: its time is what clients wait for.
+/// Returns the next window for the leader to open, if the rehearsal needs another one. The leader rehearses only if no
+/// other node can, because its extra work would delay clients.
 #[must_use]
 pub fn next_window(catalog: &Catalog, id: ChangeId, leader: NodeId) -> Option<OpenWindow> {
     let change = catalog.changes.get(&id).filter(|change| change.stage == Stage::Ready)?;
     let plan = catalog.rehearsal_plan(id)?;
     let nothing = Rehearsal::default();
     let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
-    // What is looked up in an index, or in a table that rows move to, must be there.
+    // Index backfills and moves must finish first, or the new version's lookups would miss rows.
     let is_filled = indexes::blockers(catalog, id).is_empty() && moves::blockers(catalog, id).is_empty();
     if rehearsal.has_seen_enough(plan) || rehearsal.unlike.is_some() || !is_filled {
         return None;
@@ -31,7 +32,8 @@ pub fn next_window(catalog: &Catalog, id: ChangeId, leader: NodeId) -> Option<Op
     })
 }
 
-/// Those who are asked next: not one that is `passed_by`, and the leader only where there is nobody else.
+/// Chooses the nodes to test a version. Excludes those for which `is_excluded` is true, and uses the leader only if no
+/// other node is eligible.
 pub(in crate::change::application) fn choose(
     catalog: &Catalog,
     change: &Change,
@@ -51,14 +53,14 @@ pub(in crate::change::application) fn is_ready(change: &Change, node: NodeId) ->
     matches!(change.readiness.get(&node), Some(Readiness::Ready { .. }))
 }
 
-/// Whether a node has had the time of a whole window to say what it found in an earlier one, and has not.
+/// Returns whether a node has failed to report on an earlier window for the duration of a whole later window.
 fn is_silent(rehearsal: &Rehearsal, node: NodeId) -> bool {
     let closed = rehearsal.windows.values().filter(|window| window.closed.is_some());
     let waiting = closed.filter(|window| window.nodes.contains(&node) && !window.found.contains_key(&node));
     waiting.count() > 1
 }
 
-/// Opens a window, or says why not.
+/// Opens a window, or rejects the entry.
 pub(crate) fn open_window(catalog: &mut Catalog, index: Index, time: TimeMs, open: OpenWindow) -> Decision {
     let OpenWindow {
         change: id,
@@ -85,7 +87,7 @@ pub(crate) fn open_window(catalog: &mut Catalog, index: Index, time: TimeMs, ope
         return refused("no_rehearsal", reason);
     }
     close(rehearsal, time);
-    // Who has not said what it found by now will not, and may be asked again.
+    // Drop windows whose reports are overdue. This also makes their nodes eligible again.
     let is_recent = |closed: TimeMs| time.0.saturating_sub(closed.0) < limits::REHEARSAL_SILENCE_MS;
     rehearsal
         .windows
@@ -110,7 +112,7 @@ fn close(rehearsal: &mut Rehearsal, time: TimeMs) {
     }
 }
 
-/// The rehearsal of a change that is rehearsed no more: what was found stays.
+/// Closes all windows of a change's rehearsal, and retains its findings.
 pub(in crate::change) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
     if let Some(rehearsal) = catalog.rehearsals.get_mut(&id) {
         rehearsal.open = None;
@@ -118,7 +120,7 @@ pub(in crate::change) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
     }
 }
 
-/// What a node found in a window. It counts once all nodes of the window have said the same.
+/// Records a node's findings for a window. The window counts once all of its nodes have reported the same digest.
 pub(crate) fn rehearsed(catalog: &mut Catalog, index: Index, time: TimeMs, said: Rehearsed) -> Decision {
     if !said.findings.is_sound() {
         return refused(
@@ -135,7 +137,7 @@ pub(crate) fn rehearsed(catalog: &mut Catalog, index: Index, time: TimeMs, said:
     };
     let before = rehearsal.has_seen_enough(&plan);
     let Some(window) = rehearsal.windows.get_mut(&said.window) else {
-        // It counts already, or is too long ago.
+        // The window was already counted, or has expired.
         return Decision::Done { index };
     };
     let Some(closed) = window.closed.filter(|_| window.nodes.contains(&said.node)) else {
@@ -165,7 +167,7 @@ pub(crate) fn rehearsed(catalog: &mut Catalog, index: Index, time: TimeMs, said:
         rehearsal.until = rehearsal.until.max(Some(closed));
         rehearsal.found.fold(first, thorough, &aspects);
         let found = &rehearsal.found;
-        // The first failure is news too, and comes first among the samples then.
+        // The first failure is also recorded in the history. It ranks first among the samples.
         if (differed == 0 && found.differed > 0) || (thorough && trapped == 0 && found.trapped > 0) {
             news.push(Happened::CameOutOtherwise {
                 sample: found.samples.first().cloned(),
@@ -183,7 +185,7 @@ pub(crate) fn rehearsed(catalog: &mut Catalog, index: Index, time: TimeMs, said:
     Decision::Done { index }
 }
 
-/// What the rehearsal has against the switch.
+/// Returns the reasons why the rehearsal blocks the switch.
 pub(in crate::change::application) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<Awaited> {
     let Some((asked, plan)) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id)) else {
         return Vec::new();

@@ -1,5 +1,4 @@
-//! Every stored row converted into the shape of a version that is to come and back again, before it takes over: what is asked
-//! for, and what was found.
+//! Data verification, which converts every stored row to the upcoming version's shape and back before the switch.
 
 mod nodes;
 
@@ -18,38 +17,39 @@ pub(in crate::change::application) use nodes::blockers;
 pub use nodes::next_verification;
 pub(crate) use nodes::{assign, verified};
 
-/// The leader names the nodes that look at their rows.
+/// The leader's entry that names the nodes that verify their rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AssignVerification {
-    /// For which change.
+    /// The change to verify.
     pub change: ChangeId,
-    /// Who.
+    /// The verifying nodes.
     pub nodes: BTreeSet<NodeId>,
 }
 record!(AssignVerification { change, nodes });
 
-/// A node says what it found.
+/// A node's report of its verification result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// Who.
+    /// The reporting node.
     pub node: NodeId,
-    /// For which change.
+    /// The verified change.
     pub change: ChangeId,
-    /// What.
+    /// The result.
     pub rows: VerifiedRows,
 }
 record!(Verified { node, change, rows });
 
-/// What came of all rows of an application, as of one entry.
+/// The result of verifying all rows of an application, as of one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VerifiedRows {
-    /// As of which entry: what was written later is not among them.
+    /// The index of the verified state. Later writes are not covered.
     pub as_of: Index,
-    /// Rows looked at: those of tables that the version reshapes, and those that lie in another shape than it writes.
+    /// The number of rows examined: all rows of tables whose shape changes, and any other rows that are not stored in
+    /// the new version's shape.
     pub rows: u64,
-    /// Those of them that cannot be converted, or are other ones after the way back.
+    /// The number of examined rows that cannot be converted, or that differ after the round trip.
     pub failed: u64,
-    /// The first of those.
+    /// The first failed rows.
     pub samples: Vec<Unconverted>,
 }
 record!(VerifiedRows {
@@ -59,16 +59,16 @@ record!(VerifiedRows {
     samples
 });
 
-/// How far that is, for one change.
+/// The progress of one change's verification.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Verification {
-    /// Who looks.
+    /// The verifying nodes.
     pub nodes: BTreeSet<NodeId>,
-    /// Log time since which they do.
+    /// The log time of the latest assignment.
     pub since: TimeMs,
-    /// What each has found.
+    /// The reports received so far.
     pub found: BTreeMap<NodeId, VerifiedRows>,
-    /// Rows that do not come through are as they should be, an operator said.
+    /// Whether an operator has approved the failed rows.
     pub approved: bool,
 }
 record!(Verification {
@@ -79,34 +79,34 @@ record!(Verification {
 });
 
 impl Verification {
-    /// Who has not said yet what it found.
+    /// Returns the nodes that have not reported yet.
     pub fn waiting(&self) -> impl Iterator<Item = NodeId> {
         let found = |node: &&NodeId| !self.found.contains_key(node);
         self.nodes.iter().filter(found).copied()
     }
 
-    /// Whether all have, and every row came through.
+    /// Returns whether all nodes have reported, and any failed rows were approved.
     #[must_use]
     pub fn has_passed(&self) -> bool {
         let is_whole = !self.nodes.is_empty() && self.waiting().next().is_none();
         is_whole && (self.approved || !self.has_failed())
     }
 
-    /// Whether a node has found a row that does not come through.
+    /// Returns whether any node has reported a failed row.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.found.values().any(|rows| rows.failed > 0)
     }
 }
 
-/// What came of all rows, in short.
+/// A summary of a verification result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowTally {
-    /// Rows looked at.
+    /// The number of rows examined.
     pub rows: u64,
-    /// Those that did not come through.
+    /// The number of rows that failed.
     pub failed: u64,
-    /// The first of those.
+    /// The first row that failed.
     pub first: Option<Unconverted>,
 }
 record!(RowTally { rows, failed, first });
@@ -147,7 +147,7 @@ impl VerifiedRows {
         }
     }
 
-    /// Within the limits that any honest node keeps.
+    /// Returns whether the report is within the size limits that every correct node observes.
     pub(crate) fn is_sound(&self) -> bool {
         let fits = |sample: &Unconverted| {
             sample.key.len() <= limits::KEY_BYTES_MAX && sample.why.len() <= limits::SAMPLE_BYTES_MAX
@@ -156,14 +156,15 @@ impl VerifiedRows {
     }
 }
 
-/// Rows after which the converter's instances are made anew.
+/// The number of rows after which the converter's instances are recreated.
 const AT_ONCE: u64 = 256;
 
-/// Converts every row that lies in another shape than a change's version writes into that shape and back, by the very code
-/// that would do it behind the switch. `alike` says whether two documents are the same; `go_on` is asked now and then.
+/// Converts the affected rows to the new version's shape and back, with the same code that would do so after the
+/// switch. `is_equal` compares two documents. `should_continue` is polled periodically, and cancels the verification by
+/// returning `false`.
 ///
 /// # Errors
-/// The disk or the program failed, or the code is not ready here.
+/// Fails on a disk or engine error, on cancellation, or if the code is not ready on this node.
 pub fn verify_rows(
     catalog: &Catalog,
     id: ChangeId,
@@ -181,7 +182,7 @@ pub fn verify_rows(
     else {
         return Ok(found);
     };
-    // Rows that an earlier version left behind are read again where the new one names their table.
+    // Include retained tables, whose rows become readable again if the new version declares them.
     let kept = catalog.kept_tables(&upgrade.application);
     let mut ids: BTreeMap<String, TableId> = kept.map(|(name, id)| (name.to_owned(), id)).collect();
     ids.extend(application.tables.clone());
@@ -190,7 +191,7 @@ pub fn verify_rows(
     };
     for table in &to_come.version.manifest.tables {
         let old = now.version.manifest.table(&table.name).map(|old| old.shape);
-        // Rows that move are looked at as they do.
+        // Moved rows are checked by the move itself.
         let has_moved = catalog.moved_to(&upgrade.application, &table.name).is_some();
         let Some(table_id) = ids.get(&table.name).filter(|_| !has_moved) else {
             continue;
@@ -202,7 +203,7 @@ pub fn verify_rows(
             }
             let mut context = CommandContext::reading(&to_come, state, converter, TimeMs::default(), Index::default());
             let both = (old, table.shape);
-            // A store that reads rows takes a panic for its own, and its files for damaged.
+            // Catch panics before they reach the store's scan, which would treat them as corruption of its files.
             let looked = Stop::caught(|| {
                 let row = (table.name.as_str(), key, row);
                 there_and_back(&mut context, (&now, &to_come), row, both, alike)
@@ -230,7 +231,7 @@ pub fn verify_rows(
     Ok(found)
 }
 
-/// What is wrong with a row, if anything is.
+/// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
 fn there_and_back<'a>(
     context: &mut CommandContext<'a>,
     (now, to_come): (&'a Tables<'a>, &'a Tables<'a>),
@@ -238,7 +239,8 @@ fn there_and_back<'a>(
     (old, new): (Option<Shape>, Shape),
     alike: &dyn Fn(&[u8], &[u8]) -> bool,
 ) -> Result<Option<String>, Stop> {
-    // As it is read today no code has a say that is still to come; behind the switch, that has one on both ways.
+    // The current reading must not use the upcoming version's code. After the switch, that code may be used in both
+    // directions.
     let mut convert = |(by, reader): (&Tables<'a>, &Tables<'a>), document: &[u8], (from, to)| match from == to {
         true => Ok(Bytes::copy_from_slice(document)),
         false => {
@@ -248,7 +250,7 @@ fn there_and_back<'a>(
     };
     let mut all = || -> Result<Option<(Bytes, Bytes)>, Misuse> {
         let Some(old) = old else {
-            // Nobody reads it in an older shape: there is only the way up.
+            // The active version does not declare the table, so only the forward conversion is needed.
             return convert((to_come, to_come), &row.document, (row.shape, new)).map(|_| None);
         };
         let before = convert((now, now), &row.document, (row.shape, old))?;

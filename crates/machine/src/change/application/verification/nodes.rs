@@ -1,4 +1,4 @@
-//! Who looks at the stored rows before a switch, and what that says for it.
+//! Assignment of verification to nodes, and the blockers that verification places on the switch.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::{
     TimeMs, Verified, limits,
 };
 
-/// Who is to look at the rows, if nobody was asked yet, or one that was has not said anything for long.
+/// Returns the next assignment, if no node has been assigned yet or an assigned node's report is overdue.
 #[must_use]
 pub fn next_verification(catalog: &Catalog, id: ChangeId, leader: NodeId, now: TimeMs) -> Option<AssignVerification> {
     let change = catalog.changes.get(&id).filter(|change| change.stage == Stage::Ready)?;
@@ -36,7 +36,7 @@ fn is_asked_for(catalog: &Catalog, id: ChangeId) -> bool {
         .is_some_and(|guarded| guarded.safeguards.verify_data)
 }
 
-/// Names the nodes, or says why not.
+/// Assigns the verification to nodes, or rejects the entry.
 pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: AssignVerification) -> Decision {
     let id = assign.change;
     let Some(change) = catalog.changes.get(&id) else {
@@ -52,14 +52,14 @@ pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: 
         );
     }
     let data = &mut catalog.rehearsals.entry(id).or_default().data;
-    // Those that have said something count, whoever is asked in the place of the others.
+    // Nodes that have reported still count. Only the others are replaced.
     data.nodes.retain(|node| data.found.contains_key(node));
     data.nodes.extend(assign.nodes);
     data.since = time;
     Decision::Done { index }
 }
 
-/// What a node found.
+/// Records a node's verification result.
 pub(crate) fn verified(catalog: &mut Catalog, index: Index, time: TimeMs, said: Verified) -> Decision {
     if !said.rows.is_sound() {
         return refused(
@@ -74,7 +74,7 @@ pub(crate) fn verified(catalog: &mut Catalog, index: Index, time: TimeMs, said: 
         return refused("no_rehearsal", reason);
     };
     if data.nodes.insert(said.node) {
-        // It was asked once, and others since: it stands for one of those.
+        // This node was replaced but has reported after all, so its result counts in place of one replacement.
         let instead = data.waiting().find(|node| *node != said.node);
         if let Some(node) = instead {
             data.nodes.remove(&node);
@@ -90,7 +90,7 @@ pub(crate) fn verified(catalog: &mut Catalog, index: Index, time: TimeMs, said: 
     Decision::Done { index }
 }
 
-/// What the rows have against the switch.
+/// Returns the reasons why verification blocks the switch.
 pub(in crate::change::application) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<(Option<NodeId>, Awaited)> {
     let nothing = Rehearsal::default();
     let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);

@@ -1,4 +1,4 @@
-//! `seachange app client`: a typed client of an application, from what its manifest says.
+//! `seachange app client`: generates a typed client from an application's manifest.
 
 mod model;
 mod python;
@@ -27,35 +27,34 @@ Examples:
 
 Payloads have types where the manifest has JSON Schemas.")]
 pub struct Arguments {
-    /// The application, as the cluster runs it; or the directory of its manifest, without a cluster
+    /// Name of an application in the cluster, or a directory with its manifest (needs no cluster)
     pub app: String,
-    /// The client's language
+    /// Language of the generated client
     #[arg(long, value_enum)]
     pub lang: Language,
-    /// Write to that file instead of standard output
+    /// Write to this file instead of standard output
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Where the cluster is.
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
 
-/// What a client can be written in.
+/// The languages in which a client can be generated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Language {
-    /// Python 3.8 or later, without any package
+    /// Python 3.8 or later, with no dependencies
     Python,
-    /// TypeScript, for browsers and Node.js 18 or later, without any package
+    /// TypeScript for browsers and Node.js 18 or later, with no dependencies
     Typescript,
-    /// Rust, over the crate seachange-client
+    /// Rust, using the seachange-client crate
     Rust,
 }
 
 impl Arguments {
-    /// Writes the client.
+    /// Generates the client.
     ///
     /// # Errors
-    /// There is no such application or directory, or the file cannot be written.
+    /// Fails if the application or directory does not exist, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let manifest = self.manifest(&environment).await?;
         let text = write(&manifest, self.lang)?;
@@ -88,7 +87,7 @@ fn without(mut manifest: Manifest, internal: &std::collections::BTreeSet<String>
     manifest
 }
 
-/// The client's code.
+/// Returns the client's source code.
 fn write(manifest: &Manifest, language: Language) -> Result<String, Stopped> {
     let model = Model::of(manifest)?;
     Ok(match language {
@@ -104,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// With all that schemas may hold, and texts that would end a comment or a string.
+    /// A manifest with every supported schema feature, and with text that would end a comment or a string.
     const MANIFEST: &str = r##"
 application = "ledger"
 version = 3

@@ -1,4 +1,4 @@
-//! An application as a client's code shows it: commands with the types of their payloads.
+//! A language-independent model of an application for the client generators: its commands and their payload types.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::syntax::pascal;
 use crate::exit::Stopped;
 
-/// Schemas within schemas that are followed; what lies deeper has any type.
+/// The maximum depth to which nested schemas are followed. Deeper values get the type `Any`.
 const DEPTH_MAX: usize = 16;
 
-/// Names that the code of one of the languages uses itself.
+/// Type names that the generated code already uses in at least one language.
 const TAKEN: [&str; 31] = [
     "AbortSignal",
     "Any",
@@ -52,18 +52,17 @@ const TAKEN: [&str; 31] = [
 /// Invariant: the names of the application, its commands and its queries are valid, and record names are unique identifiers. All
 /// other strings are arbitrary user text.
 pub struct Model {
-    /// Its name.
     pub application: String,
     pub version: u32,
-    /// One line for people.
+    /// The application's one-line description.
     pub about: String,
-    /// Each after those that it uses.
+    /// The record types, each listed after the records that it uses.
     pub records: Vec<Record>,
     pub commands: Vec<Command>,
     pub queries: Vec<String>,
 }
 
-/// A command in the newest version of its payload.
+/// A command, with its newest payload version.
 pub struct Command {
     pub name: String,
     pub version: u16,
@@ -77,7 +76,7 @@ pub struct Record {
     pub fields: Vec<Field>,
 }
 
-/// One of them.
+/// A field of a [`Record`].
 pub struct Field {
     pub name: String,
     pub about: String,
@@ -85,7 +84,7 @@ pub struct Field {
     pub value: Type,
 }
 
-/// What a value is, as far as its schema says so.
+/// The type of a value, to the extent that its schema specifies it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Type {
     Any,
@@ -93,14 +92,14 @@ pub enum Type {
     Integer,
     Number,
     Text,
-    /// One of those texts.
+    /// One of the listed strings.
     Choice(Vec<String>),
     List(Box<Type>),
-    /// An object with any keys.
+    /// An object with arbitrary keys.
     Map(Box<Type>),
-    /// The record of that name.
+    /// A reference to the record with this name.
     Record(String),
-    /// It may be null.
+    /// The inner type, or null.
     Nullable(Box<Type>),
 }
 
@@ -108,7 +107,8 @@ impl Model {
     /// Returns the model of a manifest.
     ///
     /// # Errors
-    /// A name is invalid. Names become parts of comments and request paths, and no cluster has checked a local manifest.
+    /// Fails if a name is invalid. Names become parts of comments and request paths, and no cluster has checked a local
+    /// manifest.
     pub fn of(manifest: &Manifest) -> Result<Model, Stopped> {
         let commands = manifest.commands.iter().map(|command| &command.name);
         let queries = manifest.queries.iter().map(|query| &query.name);
@@ -140,12 +140,12 @@ impl Model {
     }
 }
 
-/// Collects records on the way through schemas.
+/// Collects records while traversing schemas.
 #[derive(Default)]
 struct Records {
     all: Vec<Record>,
     names: BTreeSet<String>,
-    /// References that are being followed: one that leads back to itself has any type there.
+    /// The references that are currently being resolved. A recursive reference gets the type `Any`.
     followed: Vec<String>,
     /// Records by the address of their schema in the manifest. Generating one for each use of a `$ref` takes exponential time.
     generated: BTreeMap<*const Value, Generated>,
@@ -160,10 +160,10 @@ struct Generated {
     truncated_at: Option<usize>,
 }
 
-/// Where a schema stands.
+/// The position of a subschema within its root schema.
 #[derive(Clone, Copy)]
 struct Place<'s> {
-    /// The whole, in which references are looked up.
+    /// The root schema, against which references are resolved.
     root: &'s Value,
     depth: usize,
 }

@@ -1,11 +1,11 @@
-//! Clients in Python: dictionaries with types, and a class with a method for each command.
+//! Generates Python clients: a `TypedDict` for each record, and a class with a method for each command.
 
 use super::model::{Command, Field, Model, Record, Type};
 use super::syntax::{Scope, comment, pascal, quoted, snake};
 
-/// What every client has: sessions, repeating, errors.
+/// The code that every client shares: sessions, retries and errors.
 const COMMON: &str = include_str!("../../../../templates/client/common.py");
-/// Names that mean something else in Python, or in the class.
+/// Names that are reserved by Python or by the client class.
 const TAKEN: [&str; 41] = [
     "and", "as", "assert", "async", "await", "break", "class", "continue", "def", "del", "elif", "else", "except",
     "false", "finally", "for", "from", "global", "if", "import", "in", "is", "lambda", "none", "nonlocal", "not", "or",
@@ -58,7 +58,7 @@ fn method(model: &Model, command: &Command, name: &str) -> String {
     )
 }
 
-/// Two parts, since a dictionary's keys are either all needed or none is.
+/// Generates a record's class from two `TypedDict`s, because the keys of one are either all required or all optional.
 fn dictionary(record: &Record) -> String {
     let part = |needed: bool| {
         let fields = record.fields.iter().filter(|field| field.needed == needed);

@@ -1,15 +1,15 @@
-//! Clients in Rust, over the crate `seachange-client`, which keeps sessions and repeats.
+//! Generates Rust clients on top of the `seachange-client` crate, which handles sessions and retries.
 
 use super::model::{Field, Model, Record, Type};
 use super::syntax::{Scope, doc_comment, pascal, snake};
 
-/// Keywords that names of fields and functions may be with `r#` in front.
+/// Keywords that can name a field or function as raw identifiers (`r#`).
 const KEYWORDS: [&str; 38] = [
     "abstract", "as", "async", "await", "become", "box", "break", "const", "continue", "do", "dyn", "else", "enum",
     "extern", "final", "fn", "for", "gen", "if", "impl", "in", "let", "loop", "macro", "match", "mod", "move", "mut",
     "override", "priv", "pub", "ref", "return", "static", "struct", "trait", "type", "use",
 ];
-/// Further ones.
+/// The continuation of [`KEYWORDS`].
 const MORE_KEYWORDS: [&str; 10] = [
     "true", "false", "typeof", "unsafe", "unsized", "virtual", "where", "while", "try", "yield",
 ];

@@ -30,7 +30,8 @@ impl Scope {
     }
 }
 
-/// The words of a name, in small letters; those with which no name of a program may begin get an underscore.
+/// Splits a name into lowercase words. A leading digit gets an underscore prefix, because no identifier may start with
+/// one.
 fn words(name: &str) -> Vec<String> {
     let parts = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     let mut words: Vec<String> = parts
@@ -46,7 +47,7 @@ fn words(name: &str) -> Vec<String> {
     words
 }
 
-/// With a capital letter.
+/// Capitalizes the first letter.
 fn capital(word: &str) -> String {
     let mut letters = word.chars();
     letters.next().map_or_else(String::new, |first| {
@@ -54,19 +55,19 @@ fn capital(word: &str) -> String {
     })
 }
 
-/// As in `OpenAccount`.
+/// Converts a name to the form `OpenAccount`.
 pub fn pascal(name: &str) -> String {
     words(name).iter().map(|word| capital(word)).collect()
 }
 
-/// As in `openAccount`.
+/// Converts a name to the form `openAccount`.
 pub fn camel(name: &str) -> String {
     let words = words(name);
     let rest = words.iter().skip(1).map(|word| capital(word));
     words.first().cloned().into_iter().chain(rest).collect()
 }
 
-/// As in `open_account`.
+/// Converts a name to the form `open_account`.
 pub fn snake(name: &str) -> String {
     words(name).join("_")
 }

@@ -1,9 +1,9 @@
-//! Clients in TypeScript: interfaces, and a class with a method for each command.
+//! Generates TypeScript clients: an interface for each record, and a class with a method for each command.
 
 use super::model::{Command, Model, Record, Type};
 use super::syntax::{Scope, camel, comment, pascal, quoted};
 
-/// What every client has: sessions, repeating, errors.
+/// The code that every client shares: sessions, retries and errors.
 const COMMON: &str = include_str!("../../../../templates/client/common.ts");
 /// Members of the class, and methods that JavaScript calls implicitly: `await client` must not send a command named `then`.
 const TAKEN: [&str; 16] = [
