@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_has_the_median_of_its_rounds_and_the_ratio_to_it() {
+    fn table_shows_medians_and_ratios() {
         let row = |system: &str| Row {
             work: "write".into(),
             bytes: 256,

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_that_is_only_seen_silent_is_not_tested() {
+    fn rule_that_never_fires_counts_as_untested() {
         let rules = "rules:\n  - alert: One\n    expr: a\n  - alert: Other\n";
         let tests = "- eval_time: 1m\n        alertname: One\n        exp_alerts:\n          - {}\n\
                      - {eval_time: 1m, alertname: Other, exp_alerts: []}";

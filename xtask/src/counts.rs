@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn baseline_survives_round_trip() {
         let before = counts(&[("a", 1), ("b", 20)]);
         let after = Counts::parse(&before.to_text()).unwrap();
         assert_eq!((after.tools, after.instructions), (before.tools, before.instructions));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_the_tolerance_is_a_problem_and_less_is_a_hint() {
+    fn regression_fails_and_improvement_hints() {
         let noted = counts(&[("a", 1000)]);
         for (now, problems, hints) in [(1000, 0, 0), (1009, 0, 0), (1011, 1, 0), (991, 0, 0), (989, 0, 1)] {
             let (found_problems, found_hints) = compare(&noted, &counts(&[("a", now)]));
@@ -260,13 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_that_came_or_went_is_a_problem() {
+    fn added_or_removed_workload_fails() {
         assert_eq!(compare(&counts(&[]), &counts(&[("a", 1)])).0.len(), 1);
         assert_eq!(compare(&counts(&[("a", 1)]), &counts(&[])).0.len(), 1);
     }
 
     #[test]
-    fn the_total_is_found_and_nothing_counted_is_none() {
+    fn total_is_parsed_unless_zero_or_missing() {
         assert_eq!(total("fn=(1)\n10 20\n\ntotals: 1234\n"), Some(1234));
         assert_eq!(total("totals: 0\n"), None);
         assert_eq!(total("fn=(1)\n"), None);

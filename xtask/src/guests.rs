@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skip_says_what_to_install_or_which_compiler_is_meant() {
+    fn skip_reason_names_the_required_compiler() {
         let nothing = why_skipped(&[], "compiler: rustc 1\n");
         assert!(
             nothing.contains("rustup target add wasm32-unknown-unknown"),
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_modules_are_built_from_counts() {
+    fn digest_covers_only_build_inputs() {
         let root = std::env::temp_dir().join(format!("seachange-guests-{}", std::process::id()));
         let write = |path: &str, text: &str| {
             let path = root.join(path);
@@ -425,14 +425,14 @@ mod tests {
     }
 
     #[test]
-    fn every_application_in_rust_is_a_guest() {
+    fn rust_applications_are_discovered() {
         let guests = Guest::all(&repository::root()).expect("readable manifests");
         let modules: Vec<_> = guests.iter().map(|guest| guest.module.as_str()).collect();
         assert!(modules.contains(&"apps/ledger-1/ledger.wasm"), "{modules:?}");
     }
 
     #[test]
-    fn other_arguments_are_refused() {
+    fn unknown_arguments_are_rejected() {
         assert!(run(&["--chekc".to_owned()]).is_err());
     }
 }

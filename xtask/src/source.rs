@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_literals_are_blank_and_code_stays() {
+    fn comments_and_literals_are_blanked() {
         let text = "let a = \"tokio::spawn { \\\" \"; // tokio::spawn\nlet b = '{'; let c: &'a str = r#\"fn x() {\"#; /* { /* { */ */ d";
         let source = Source::parse(text);
         assert_eq!(source.whole().len(), text.len());
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn use_trees_are_written_out() {
+    fn use_trees_are_expanded() {
         let paths: Vec<String> = uses("use std::{fmt, time::{self, Instant as Now}};\npub use tokio::net::*;")
             .into_iter()
             .map(|(_, path)| path)
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_are_measured_from_their_first_line_to_their_last() {
+    fn function_length_includes_signature_and_body() {
         let source = Source::parse(
             "trait T { fn declared(&self) -> [u8; 4]; }\nfn short() {}\nfn long(\n  a: [u8; 2],\n) {\n  if a { b }\n}\n",
         );
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_left_out_and_a_test_only_item_is_not() {
+    fn only_test_modules_are_excluded() {
         let source = Source::parse("#[cfg(test)]\nfn helper() {}\nfn a() {}\n#[cfg(test)]\nmod tests { fn b() {} }");
         assert_eq!(source.functions().len(), 2);
         assert!(source.whole().contains("fn b"));

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_file_is_found_and_its_tests_are_not_counted() {
+    fn file_length_limit_excludes_tests() {
         let long = "const A: u8 = 1;\n".repeat(FILE_LINES_MAX + 1);
         assert_eq!(check_lengths("a.rs", &long, &mut exempt("")).len(), 1);
         let tested = format!("fn a() {{}}\n#[cfg(test)]\nmod tests {{\n{long}}}");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_function_is_found_and_an_exemption_is_a_ceiling() {
+    fn function_exemption_is_an_upper_bound() {
         let long = format!("fn a() {{\n{}}}\n", "b();\n".repeat(FUNCTION_LINES_MAX));
         let exemption = |lines: usize| {
             format!("[[function]]\npath = \"a.rs\"\nname = \"a\"\nlines = {lines}\nreason = \"one table\"\n")
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exemption_that_nothing_needs_is_found() {
+    fn unused_exemption_is_reported() {
         let mut exemptions = exempt("[[file]]\npath = \"a.rs\"\nlines = 900\nreason = \"r\"\n");
         check_lengths("a.rs", "fn a() {}", &mut exemptions);
         assert_eq!(exemptions.unused().len(), 1);
@@ -161,21 +161,21 @@ mod tests {
     }
 
     #[test]
-    fn empty_names_are_found() {
+    fn vague_names_are_reported() {
         assert!(check_name("crates/node/src/utils.rs").is_some());
         assert!(check_name("crates/node/src/helpers/clock.rs").is_some());
         assert!(check_name("crates/node/src/driver.rs").is_none());
     }
 
     #[test]
-    fn private_paths_are_found_in_any_bytes() {
+    fn private_paths_are_found_in_binary_files() {
         let text = format!("\0{}somebody/x\u{7f}", PRIVATE_PATHS[0]);
         assert_eq!(check_private_paths("a.wasm", text.as_bytes()).len(), 1);
         assert_eq!(check_private_paths("a.md", b"GET /v1/status"), Vec::<String>::new());
     }
 
     #[test]
-    fn a_path_that_is_gone_is_found_in_the_architecture_page() {
+    fn missing_path_in_architecture_is_reported() {
         let text = "The rooms: `xtask/src/tidy.rs`, `crates/attic/src/lib.rs`, `GET /v1/status`, `/v1`.";
         assert_eq!(check_architecture(&repository::root(), text).len(), 1);
     }

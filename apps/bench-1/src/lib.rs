@@ -33,7 +33,7 @@ mod tests {
     use sdk::testing::MemoryHost;
 
     #[test]
-    fn the_first_bytes_are_the_key_and_the_rest_the_document() {
+    fn payload_is_split_into_key_and_document() {
         let mut host = MemoryHost::new(&["values"], &[]);
         let command = |payload| Command {
             name: "put",

@@ -96,7 +96,7 @@ mod tests {
 
     /// The examples of RFC 7396, appendix A, and numbers that exceed native precision.
     #[test]
-    fn a_patch_does_what_the_rfc_says() {
+    fn patches_follow_rfc_7396() {
         for (document, patch, expected) in [
             (r#"{"a":"b"}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
             (r#"{"a":"b"}"#, r#"{"b":"c"}"#, r#"{"a":"b","b":"c"}"#),

@@ -325,7 +325,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_fit_or_it_is_said_what_does_not() {
+    fn validation_reports_first_violation() {
         let book = json!({
             "$schema": "https://json-schema.org/draft/2020-12/schema",
             "type": "object",
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_that_says_more_than_is_looked_at_is_refused() {
+    fn unsupported_or_invalid_schema_is_refused() {
         for (schema, why) in [
             (
                 json!({"properties": {"a": {"pattern": "^a"}}}),
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_that_refers_to_itself_comes_to_an_end() {
+    fn self_referential_schema_terminates() {
         let endless = json!({"$ref": "#"});
         assert!(check(&endless).is_ok());
         assert!(validate(&endless, &json!(1)).is_err());

@@ -27,7 +27,7 @@ fn code(refused: Result<Value, Value>) -> String {
 }
 
 #[test]
-fn documents_are_written_only_in_the_state_that_is_meant() {
+fn conditional_writes_check_current_state() {
     let mut host = host(&json!({}));
     let dune = json!({"document": {"title": "Dune"}});
     let first = write(&mut host, "create", "dune", &dune).unwrap();
@@ -61,7 +61,7 @@ fn documents_are_written_only_in_the_state_that_is_meant() {
 }
 
 #[test]
-fn all_writes_of_a_command_are_applied_or_none() {
+fn batched_writes_are_atomic() {
     let mut host = host(&json!({"schema": {"type": "object"}}));
     let one = |document: Value| json!({"collection": "books", "how": "create", "document": document});
     let both = host.apply(&Documents, "write", &json!({"writes": [one(json!({})), one(json!(5))]}));
@@ -78,7 +78,7 @@ fn all_writes_of_a_command_are_applied_or_none() {
 }
 
 #[test]
-fn earlier_versions_are_kept_as_many_and_as_long_as_the_rules_say() {
+fn versions_are_retained_by_count_and_age() {
     let mut host = host(&json!({"versions": 2, "versions_for_ms": 1000}));
     host.set_time_ms(5000);
     for number in 1..=4 {
@@ -106,7 +106,7 @@ fn earlier_versions_are_kept_as_many_and_as_long_as_the_rules_say() {
 }
 
 #[test]
-fn documents_expire_after_the_time_of_the_collection_or_their_own() {
+fn documents_expire_by_rule_or_explicit_time() {
     let mut host = host(&json!({"expire_after_ms": 1000}));
     host.set_time_ms(NOW + 5000);
     write(&mut host, "create", "a", &json!({"document": 1})).unwrap();
@@ -133,7 +133,7 @@ fn documents_expire_after_the_time_of_the_collection_or_their_own() {
 }
 
 #[test]
-fn documents_that_do_not_fit_a_schema_are_named() {
+fn misfits_query_lists_schema_violations() {
     let mut host = host(&json!({}));
     for number in 0..600 {
         let document = if number % 100 == 0 { json!("x") } else { json!(number) };
@@ -163,7 +163,7 @@ fn documents_that_do_not_fit_a_schema_are_named() {
 }
 
 #[test]
-fn values_lie_in_pieces_that_go_with_them() {
+fn file_chunks_are_deleted_with_their_document() {
     let mut host = host(&json!({"versions": 1}));
     host.set_time_ms(5000);
     let piece = |host: &mut MemoryHost, upload: &str, place: u32| {
@@ -203,7 +203,7 @@ fn values_lie_in_pieces_that_go_with_them() {
 }
 
 #[test]
-fn a_patch_leaves_the_end_of_a_document_as_it_was() {
+fn patch_preserves_explicit_expiry() {
     let mut host = host(&json!({}));
     host.set_time_ms(NOW + 5000);
     for id in ["a", "b"] {
@@ -223,7 +223,7 @@ fn a_patch_leaves_the_end_of_a_document_as_it_was() {
 }
 
 #[test]
-fn a_collection_is_cleared_with_all_that_is_kept_of_it() {
+fn clear_deletes_documents_and_history() {
     let mut host = host(&json!({"versions": 5}));
     for id in 0..20 {
         for version in 0..2 {

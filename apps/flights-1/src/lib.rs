@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn flights_are_counted_at_their_origin_and_late_ones_told() {
+    fn flights_are_counted_and_late_ones_emitted() {
         let mut host = MemoryHost::new(&["airports"], &["flights.late"]);
         for (origin, delay) in [("DTW", 66), ("LAS", -5), ("LAS", 15), ("LAS", 16)] {
             host.apply(&Flights, "flight", &line(origin, "SFO", delay))
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_flight_is_refused() {
+    fn invalid_flight_is_refused() {
         let mut host = MemoryHost::new(&["airports"], &["flights.late"]);
         let mut code = |payload: Value| {
             let refusal = host.apply(&Flights, "flight", &payload);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_that_cannot_be_held_is_refused() {
+    fn delay_overflow_is_refused() {
         let mut host = MemoryHost::new(&["airports"], &["flights.late"]);
         host.apply(&Flights, "flight", &line("DTW", "SFO", i64::MAX))
             .expect("applied");

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn flights_are_counted_at_their_origin_and_on_their_route_and_late_ones_told() {
+    fn flights_are_counted_by_origin_and_route() {
         let mut host = MemoryHost::new(&["airports", "routes"], &["flights.late"]);
         for (destination, delay) in [("SFO", 66), ("OAK", -5), ("SFO", 30), ("SFO", 31)] {
             host.apply(&Flights, "flight", &line("LAS", destination, delay))
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_flight_is_refused() {
+    fn invalid_flight_is_refused() {
         let mut host = MemoryHost::new(&["airports", "routes"], &["flights.late"]);
         let mut code = |payload: Value| {
             let refusal = host.apply(&Flights, "flight", &payload);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_that_cannot_be_held_is_refused() {
+    fn delay_overflow_is_refused() {
         let mut host = MemoryHost::new(&["airports", "routes"], &["flights.late"]);
         host.apply(&Flights, "flight", &line("DTW", "SFO", i64::MAX))
             .expect("applied");

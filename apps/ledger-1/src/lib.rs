@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_moves_the_amount_and_says_so() {
+    fn transfer_moves_amount_and_emits_event() {
         let mut host = host();
         let transfer = json!({"id": "t1", "from": "ada", "to": "alan", "amount": 50});
         let reply = host.apply(&Ledger, "transfer", &transfer);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_without_an_id_has_no_field_for_it() {
+    fn event_omits_missing_id() {
         let mut host = host();
         let transfer = json!({"from": "ada", "to": "alan", "amount": 50});
         host.apply(&Ledger, "transfer", &transfer).expect("applied");
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_change_nothing_and_are_named() {
+    fn refusals_have_codes_and_no_effect() {
         let transfer = |from: &str, to: &str, amount: i64| json!({"from": from, "to": to, "amount": amount});
         assert_eq!(refused("transfer", transfer("ada", "eve", 1)), "unknown_account");
         assert_eq!(refused("transfer", transfer("eve", "ada", 1)), "unknown_account");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_balance_that_cannot_be_held_is_refused() {
+    fn balance_overflow_is_refused() {
         let mut host = host();
         let open = json!({"id": "rich", "owner": "Midas", "balance": i64::MAX});
         host.apply(&Ledger, "open", &open).expect("a new account");
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_total_goes_over_all_pages() {
+    fn total_covers_all_pages() {
         let mut host = host();
         for number in 0..40 {
             let open = json!({"id": format!("n{number:02}"), "owner": "N", "balance": number});

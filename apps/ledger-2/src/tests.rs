@@ -30,7 +30,7 @@ fn migrate(from: u16, to: u16, document: &str) -> Result<String, Refusal> {
 }
 
 #[test]
-fn a_transfer_pays_a_fee_and_the_sum_stays() {
+fn transfer_pays_fee_and_preserves_total() {
     let mut host = host();
     let reply = transfer(&mut host, "ada", "plato", 50);
     assert_eq!(reply, Ok(json!({"from": 999, "to": 250, "fee": 1})));
@@ -54,7 +54,7 @@ fn a_transfer_pays_a_fee_and_the_sum_stays() {
 }
 
 #[test]
-fn the_account_of_fees_pays_and_is_paid_like_any_other() {
+fn fees_account_also_pays_fees() {
     let mut host = host();
     transfer(&mut host, "ada", "plato", 50).expect("applied");
     transfer(&mut host, "ada", "plato", 50).expect("applied");
@@ -67,7 +67,7 @@ fn the_account_of_fees_pays_and_is_paid_like_any_other() {
 }
 
 #[test]
-fn an_amount_without_its_fee_is_refused() {
+fn transfer_must_cover_fee() {
     let mut host = host();
     let before = host.rows("accounts");
     let refusal = transfer(&mut host, "ada", "plato", 1050).expect_err("the fee is missing");
@@ -77,7 +77,7 @@ fn an_amount_without_its_fee_is_refused() {
 }
 
 #[test]
-fn refusals_are_named_as_in_version_1() {
+fn refusal_codes_match_version_1() {
     let mut host = host();
     let mut code = |from: &str, to: &str, amount: i64| {
         transfer(&mut host, from, to, amount).expect_err("a refusal")["code"].clone()
@@ -90,7 +90,7 @@ fn refusals_are_named_as_in_version_1() {
 }
 
 #[test]
-fn what_goes_up_comes_down_again_byte_for_byte() {
+fn shape_1_documents_round_trip_exactly() {
     for owner in [
         "Ada Lovelace",
         "Plato",
@@ -113,7 +113,7 @@ fn what_goes_up_comes_down_again_byte_for_byte() {
 }
 
 #[test]
-fn what_this_version_writes_goes_down_and_up_again_byte_for_byte() {
+fn shape_2_documents_round_trip_exactly() {
     let mut host = host();
     transfer(&mut host, "ada", "plato", 50).expect("applied");
     let written = host.rows("accounts");
@@ -125,7 +125,7 @@ fn what_this_version_writes_goes_down_and_up_again_byte_for_byte() {
 }
 
 #[test]
-fn shape_1_has_no_place_for_other_currencies_and_other_shapes_are_unknown() {
+fn unsupported_conversions_are_refused() {
     let euro = r#"{"first":"Ada","last":"Lovelace","balance":{"amount":1,"currency":"EUR"}}"#;
     assert!(
         migrate(2, 1, euro)

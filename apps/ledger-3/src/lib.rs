@@ -55,7 +55,7 @@ mod tests {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
     #[test]
-    fn it_traps_on_multiples_of_13_alone_and_leaves_nothing_behind() {
+    fn transfer_of_multiple_of_13_traps_without_effect() {
         let mut host = MemoryHost::new(&["accounts"], &["ledger.transfers"]);
         for id in ["a", "b"] {
             let open = json!({"id": id, "owner": "Ada Lovelace", "balance": 100});
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn it_cannot_read_accounts_of_version_1_that_hold_a_multiple_of_13() {
+    fn converting_multiple_of_13_traps() {
         let up = |balance: i64| {
             let document = json!({"owner": "Ada Lovelace", "balance": balance}).to_string();
             let row = Migration {

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn each_definition_is_one_of_its_name_and_compiles_with_those_above_it() {
+    fn every_definition_matches_its_name_and_compiles() {
         for (name, text) in DEFINITIONS {
             for definition in load::parse(*text, |parser| parser.defs()).expect("it parses") {
                 assert_eq!(definition.name, *name);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_gets_what_it_names_and_what_that_names() {
+    fn program_loads_transitive_dependencies() {
         assert_eq!(used(".a"), Vec::<&str>::new());
         assert_eq!(used("map(.a)"), ["map"]);
         assert_eq!(used(".first | $last | .[0].min"), Vec::<&str>::new());

@@ -108,7 +108,7 @@ mod tests {
     use super::plain;
 
     #[test]
-    fn a_number_is_written_as_json_has_it() {
+    fn numbers_are_normalized_to_json() {
         for (odd, written) in [
             ("1.10", ("", "1.10")),
             ("-0.50", ("-", "0.50")),

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_were_chosen_are_there() {
+    fn all_chosen_functions_exist() {
         let found: Vec<&str> = all().map(|(name, ..)| name).collect();
         for name in CHOSEN {
             let asked = ASKED_FIRST.iter().find(|(usual, _)| usual == name);

@@ -44,7 +44,7 @@ mod tests {
     use super::{Place, shown};
 
     #[test]
-    fn lines_and_characters_count_from_one() {
+    fn lines_and_columns_start_at_one() {
         let program = "a |\n ü b";
         let of = |at: usize| Place::of(&program[at..], program).to_string();
         assert_eq!(of(0), "line 1, column 1");
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_characters_are_shown() {
+    fn quoted_source_is_truncated() {
         assert_eq!(shown(""), "its end");
         assert_eq!(shown(". | now\n| x"), "`. | now`");
         assert_eq!(shown(&"ü".repeat(30)), format!("`{}…`", "ü".repeat(24)));

@@ -25,7 +25,7 @@ fn refused(program: &str, document: &str) -> String {
 }
 
 #[test]
-fn a_payload_that_is_cut_short_is_refused() {
+fn truncated_payload_is_refused() {
     for bytes in [&b""[..], b"\x01\0\0", b"\x02\0\0\0."] {
         assert!(
             ask(bytes).is_err_and(|refusal| refusal.contains("malformed")),
@@ -38,7 +38,7 @@ fn a_payload_that_is_cut_short_is_refused() {
 }
 
 #[test]
-fn del_removes_all_at_once_and_keeps_the_order() {
+fn del_is_simultaneous_and_preserves_order() {
     let document = r#"{"a":1,"b":{"c":2,"d":3},"e":[0,1,2,3,4]}"#;
     for (program, result) in [
         ("del(.a)", r#"{"b":{"c":2,"d":3},"e":[0,1,2,3,4]}"#),
@@ -57,7 +57,7 @@ fn del_removes_all_at_once_and_keeps_the_order() {
 }
 
 #[test]
-fn regular_expressions_find_what_jq_finds() {
+fn regular_expressions_match_jq() {
     for (program, result) in [
         (r#"test("L.*e$")"#, "true"),
         (r#"test("l.*E$"; "i")"#, "true"),
@@ -118,7 +118,7 @@ fn results_are_strictly_json() {
 }
 
 #[test]
-fn an_error_of_any_length_is_shown_in_short() {
+fn long_error_is_truncated() {
     let refusal = refused("error(\"ü\" * 100000)", "1");
     assert!(
         refusal.len() < 2 * ERROR_BYTES_MAX && refusal.contains("ü…"),

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_and_the_last_part_are_told_apart() {
+    fn first_and_last_rates_are_separate() {
         let mut pace = pace(&[(1000, 500), (2000, 1000), (3000, 1100), (4000, 1200), (4100, 1200)]);
         pace.end(Duration::from_millis(4000), 1200);
         assert_eq!(pace.first_and_last(Duration::from_secs(1)), (500.0, 100.0));
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_noted_is_no_pace() {
+    fn rates_are_zero_without_samples() {
         assert_eq!(pace(&[]).first_and_last(Duration::from_secs(1)), (0.0, 0.0));
     }
 }

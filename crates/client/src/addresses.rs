@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_to_whoever_has_not_failed_for_longest() {
+    fn prefers_least_recently_failed_address() {
         let mut addresses = addresses();
         assert_eq!(addresses.choose(), "a:1");
         addresses.unreachable("a:1", at(1));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_served_last_is_not_in_doubt_until_it_fails() {
+    fn last_serving_address_is_trusted_until_failure() {
         let mut addresses = addresses();
         assert!(addresses.is_doubtful("a:1"));
         addresses.served("a:1");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn follows_a_hint_but_not_to_one_that_just_failed() {
+    fn ignores_hint_to_recently_unreachable_address() {
         let mut addresses = addresses();
         assert!(addresses.follow("b:1", at(0)));
         assert_eq!(addresses.choose(), "b:1");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn forgets_members_that_are_gone_but_never_those_given() {
+    fn forgets_removed_members_but_not_configured_ones() {
         let mut addresses = addresses();
         addresses.learn(&["c:1".to_owned()]);
         addresses.learn(&["d:1".to_owned()]);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_addresses_are_kept_than_may_be() {
+    fn address_count_is_bounded() {
         let given = ["127.0.0.1:1".to_owned()];
         let mut addresses = Addresses::new(&given);
         let members: Vec<String> = (2..=limits::ADDRESSES_MAX + 50)

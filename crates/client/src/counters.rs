@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recovery_is_told_to_whoever_was_there_before_it() {
+    fn only_recoveries_after_first_connection_are_reported() {
         let hello = |epoch, lost_behind| HelloAnswer {
             version: 1,
             cluster: 1,

@@ -159,7 +159,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn what_clients_say_is_read(bytes in hostile(from_client())) {
+    fn client_frames_decode_safely(bytes in hostile(from_client())) {
         let mut wrong = None;
         let ((), peak) = peak_bytes(|| read(&bytes, |frame| {
             if let Ok(said) = FromClient::decode(frame) {
@@ -179,7 +179,7 @@ proptest! {
     }
 
     #[test]
-    fn what_servers_say_is_read(bytes in hostile(from_server())) {
+    fn server_frames_decode_safely(bytes in hostile(from_server())) {
         let mut wrong = None;
         let ((), peak) = peak_bytes(|| read(&bytes, |frame| {
             if let Ok(said) = FromServer::decode(frame) {
@@ -198,7 +198,7 @@ proptest! {
     }
 
     #[test]
-    fn batches_of_events_are_read(bytes in hostile(vec![record_batch::sample(), wire::heartbeat().to_vec()]), reseal: bool) {
+    fn event_batches_decode_safely(bytes in hostile(vec![record_batch::sample(), wire::heartbeat().to_vec()]), reseal: bool) {
         let mut bytes = bytes;
         if reseal && bytes.len() > 21 {
             let checksum = crc32c::crc32c(&bytes[21..]);
@@ -214,7 +214,7 @@ proptest! {
     }
 
     #[test]
-    fn manifests_are_read(bytes in hostile(texts(&[MANIFEST]))) {
+    fn manifests_parse_safely(bytes in hostile(texts(&[MANIFEST]))) {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let (decoded, peak) = peak_bytes(|| wire::Manifest::from_toml(&text));
         prop_assert!(peak <= (64 << 10) + 256 * text.len(), "{peak} for {}", text.len());
@@ -224,13 +224,13 @@ proptest! {
     }
 
     #[test]
-    fn bodies_of_requests_are_read(bytes in hostile(texts(&[&plan(), r#"{"reason":"because"}"#]))) {
+    fn request_bodies_parse_safely(bytes in hostile(texts(&[&plan(), r#"{"reason":"because"}"#]))) {
         check::<wire::PlanRequest>(&bytes)?;
         check::<wire::StepRequest>(&bytes)?;
     }
 
     #[test]
-    fn bodies_of_answers_are_read(bytes in hostile(texts(&[
+    fn response_bodies_parse_safely(bytes in hostile(texts(&[
         r#"{"index":9,"outcome":"applied","reply":{"from":1}}"#,
         r#"{"index":9,"outcome":"refused","reply_base64":"/w=="}"#,
         r#"{"index":9,"rows":[{"key":"a","document":{"n":1}},{"key_base64":"/w==","document_base64":"AQ=="}],"more":true}"#,

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_begin_with_none_and_are_short_for_about_a_second() {
+    fn backoff_stays_short_for_about_a_second() {
         let pauses: Vec<Duration> = (0..=REPEATS_SOON).map(pause).collect();
         assert_eq!(pauses[..2], [Duration::ZERO; 2]);
         assert_eq!(pauses[2..5], [PAUSE_MIN, PAUSE_MIN * 2, PAUSE_SOON]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_leaves_time_for_others_and_the_next_has_longer() {
+    fn read_timeout_doubles_with_each_attempt() {
         let attempts = [0, 1, 2, u32::MAX].map(|repeats| read_attempt(Duration::from_secs(10), repeats).as_secs());
         assert_eq!(attempts, [2, 4, 8, 10]);
         assert_eq!(read_attempt(Duration::from_millis(100), 0), HTTP_READ_ATTEMPT_MIN);

@@ -216,7 +216,7 @@ mod tests {
     use crate::{Authority, Certificate};
 
     #[test]
-    fn no_certificate_is_lost_in_files_that_windows_has_saved() {
+    fn windows_encodings_preserve_all_certificates() {
         let saved = |name| format!("\u{feff}{}", Authority::make(name, 1, 1 << 40).unwrap().certificate);
         let joined = (saved("old") + &saved("new")).replace('\n', "\r\n");
         let utf16 = |bytes: fn(u16) -> [u8; 2]| joined.encode_utf16().flat_map(bytes).collect::<Vec<_>>();

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_was_there_lately_is_named_and_the_lists_stay_bounded() {
+    fn recent_clients_are_reported_and_bounded() {
         let (lately, at) = (Lately::default(), |seconds| Moment(Duration::from_secs(seconds)));
         for number in 0..KEPT_MAX as u32 + 1 {
             lately.plaintext(IpAddr::from(number.to_be_bytes()), at(1));

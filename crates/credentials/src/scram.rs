@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_of_rfc_7677_signs_in_once_and_with_its_password_alone() {
+    fn rfc_7677_example_requires_password_and_nonce() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
         let last = format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");

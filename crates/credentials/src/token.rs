@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_as_it_was_shown_and_shows_nothing_by_accident() {
+    fn token_round_trips_and_debug_hides_secret() {
         let token = TokenText::make(0xc1, &Count);
         let text = token.reveal();
         assert_eq!(TokenText::read(&text), Some(token.clone()));

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_have_the_same_names_here_and_in_the_log() {
+    fn failure_code_names_match_api_codes() {
         let codes = [
             FailureCode::UnknownApplication,
             FailureCode::UnknownCommand,
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_that_the_api_does_not_name_keeps_its_name_in_the_text() {
+    fn unknown_rejection_code_is_kept_in_detail() {
         let refusal = of_refused("version_exists", "version 2 is there already");
         assert_eq!(refusal.code(), Code::ChangeRefused);
         assert_eq!(refusal.0.detail, "version 2 is there already (version_exists)");

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_state_of_a_trace_goes_with_its_parent() {
+    async fn tracestate_requires_valid_traceparent() {
         let passed = |parent: &str| {
             let request = axum::http::Request::post("/v1/sessions")
                 .header(TRACEPARENT_HEADER, parent)

@@ -30,7 +30,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn the_first_bytes_are_judged(bytes in hostile(texts(&["GET / HTTP/1.1\r\n", "SEACHNG1", "POST /v1/changes"]))) {
+    fn protocol_detection_handles_arbitrary_bytes(bytes in hostile(texts(&["GET / HTTP/1.1\r\n", "SEACHNG1", "POST /v1/changes"]))) {
         // Feed the bytes incrementally. Detection must finish within eight bytes, and its first result must be correct.
         let judged: Vec<Option<Protocol>> = (0..=bytes.len().min(8)).map(|count| judge(&bytes[..count])).collect();
         let first = judged.iter().position(Option::is_some);
@@ -42,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn parameters_are_read(bytes in hostile(texts(&[
+    fn query_parsing_uses_bounded_memory(bytes in hostile(texts(&[
         "prefix=a&limit=10&reverse=true&consistency=stale",
         "start=%62%32&end=b%20c&limit=2",
         "from=300&follow=true",

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_comes_is_heard_and_the_oldest_that_waits_has_to_go() {
+    fn full_queue_evicts_oldest_connection() {
         let places = Arc::new(Places::new(shares(2)));
         let taken = [enter(&places), enter(&places)];
         assert!(taken.iter().all(Place::is_own));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn open_files_allow_fewer_connections() {
+    fn file_limit_reduces_connection_limit() {
         let (operators, waiting) = (OPERATORS_MAX, WAITING_MAX);
         for (files_max, common) in [(0, 4096), (1 << 20, 4096), (1024, 512 - operators - waiting)] {
             let shares = Shares {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_have_places_of_their_own() {
+    fn operators_have_reserved_slots() {
         let places = Arc::new(Places::new(shares(0)));
         let operators: Vec<Place> = (0..OPERATORS_MAX).map(|_| enter(&places)).collect();
         assert!(operators.iter().all(Place::take_operators));

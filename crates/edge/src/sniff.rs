@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn decides_by_the_first_bytes_and_no_later_than_it_must() {
+    fn detects_protocol_as_early_as_possible() {
         let check = |bytes: &[u8], expected: Option<&str>| {
             let judged = judge(bytes).map(|protocol| match protocol {
                 Protocol::Frames => "frames",

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn applications_and_their_data_are_the_other_clusters() {
+    fn successor_handles_application_paths() {
         for path in [
             "/v1/apps/ledger/commands/open",
             "/v1/collections/books?limit=1",

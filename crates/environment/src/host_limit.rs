@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_host_has_its_own_and_gets_them_back() {
+    fn permits_are_counted_per_host() {
         let limit = HostLimit::new(2);
         let take = |host: &str| limit.take(host.parse().unwrap());
         let mut held = vec![take("10.0.0.1").unwrap(), take("::ffff:10.0.0.1").unwrap()];

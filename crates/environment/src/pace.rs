@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_clocks_time_until_it_is_slowed_down_and_never_jumps() {
+    fn scaled_time_is_continuous_across_changes() {
         let pace = Pace::default();
         assert_eq!((pace.at(at(1_234)), pace.when(at(1_234))), (at(1_234), at(1_234)));
         pace.set(400, at(1_000));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_over_when_it_says_so() {
+    fn wait_never_ends_early() {
         let pace = Pace::default();
         for percent in [100, 125, 333, 777] {
             pace.set(percent, at(u64::from(percent)));

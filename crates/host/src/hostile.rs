@@ -39,7 +39,7 @@ fn may_hold(bytes: usize) -> usize {
 
 /// A regression test for a fuzzing failure: the validator preallocates space for the declared number of imports.
 #[test]
-fn a_section_that_announces_more_than_its_bytes_can_hold_is_refused_before_room_is_made() {
+fn oversized_section_count_is_rejected_before_allocation() {
     let mut bytes = b"\0asm\x01\0\0\0".to_vec();
     // An import section of three bytes that declares 999,999 imports.
     bytes.extend_from_slice(&[2, 3, 0xbf, 0x84, 0x3d]);
@@ -63,17 +63,17 @@ proptest! {
     #![proptest_config(cases(150))]
 
     #[test]
-    fn tampered_modules_are_answered(bytes in hostile(kept())) {
+    fn corrupted_modules_do_not_panic(bytes in hostile(kept())) {
         metered(&bytes)?;
     }
 
     #[test]
-    fn a_tampered_small_module_is_answered(bytes in hostile(vec![small()])) {
+    fn corrupted_small_module_does_not_panic(bytes in hostile(vec![small()])) {
         metered(&bytes)?;
     }
 
     #[test]
-    fn what_the_meter_accepts_is_compiled_and_tried(bytes in mutated(vec![small()])) {
+    fn instrumented_modules_prepare_without_panic(bytes in mutated(vec![small()])) {
         if metered(&bytes)?.is_some() {
             // Preparation may still fail, if the module traps at startup or returns a pointer outside its memory.
             let _ = Module::prepare(&bytes);

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_reads_writes_and_emits() {
+    fn command_reads_writes_and_emits() {
         let mut memory = Memory {
             time: TimeMs(5),
             index: Index(6),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_and_conversions_are_passed_on() {
+    fn queries_and_conversions_are_dispatched() {
         let mut memory = Memory::default();
         apply("write", b"", &mut memory);
         let query = Call::Query {
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_an_answer_and_a_panic_is_a_trap() {
+    fn refusal_is_returned_and_panic_traps() {
         let mut memory = Memory::default();
         let refused = CallOutcome::Refused(bytes::Bytes::from_static(b"{\"reason\":\"no\"}"));
         assert_eq!(apply("refuse", b"", &mut memory), refused);
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_host_call_ends_the_application() {
+    fn rejected_host_call_traps() {
         let mut memory = Memory::default();
         let misused = |outcome| match outcome {
             CallOutcome::Trapped(Trap::Misuse(Misuse::Failed(failure))) => failure.to_string(),
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_the_same_limit_as_a_modules() {
+    fn reply_size_limit_matches_modules() {
         let mut memory = Memory::default();
         let largest = vec![0; machine::limits::COMMAND_BYTES_MAX - 1];
         assert!(matches!(apply("large", &largest, &mut memory), CallOutcome::Done(_)));
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_is_not_linked_in_is_not_ready() {
+    fn unlinked_version_is_not_ready() {
         let (mut host, manifest) = host();
         assert_eq!(host.ready(&manifest, &Code::Native), Ok(()));
         let manifest = Manifest {
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_depends_on_name_and_version() {
+    fn digest_depends_on_name_and_version() {
         let digest = |name, version| NativeApplication::new(name, Version(version), Sampler).digest();
         assert_eq!(digest("a", 1), digest("a", 1));
         assert_ne!(digest("a", 1), digest("a", 2));

@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_found_in_a_window_is_said_once_the_next_is_open() {
+    fn window_is_reported_when_next_opens() {
         let mut host = rehearsing(1);
         assert!(host.wants(ChangeId(5), Index(7), Index(9), 0));
         assert!(!host.wants(ChangeId(5), Index(8), Index(9), 0), "another window");
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_of_the_new_version_alone_is_counted_and_comes_first_among_the_samples() {
+    fn new_version_failure_is_counted_and_sampled_first() {
         let mut host = rehearsing(1);
         for place in 0..limits::REHEARSAL_SAMPLES_MAX + 1 {
             host.tried(trial(place, "2"));
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_difference_is_expected_where_its_condition_holds() {
+    fn declared_difference_is_expected_if_condition_holds() {
         let replies = || (end(r#"{"sum":5,"fee":0}"#), end(r#"{"sum":4,"fee":1}"#));
         let check = |at: &str, when: &str, says: &str| {
             let found = declared(at, when, replies());
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_sees_how_a_command_ended_and_what_is_not_there() {
+    fn condition_sees_outcome_and_missing_values() {
         let is_expected = |at: &str, when: &str, ends: (End, End)| declared(at, when, ends).expected == 1;
         let refused = End {
             outcome: Outcome::Refused(Bytes::from_static(b"no")),
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_run_a_condition_says_nothing_of_the_window() {
+    fn window_is_unreported_if_condition_cannot_run() {
         let transform = ApplicationVersion {
             manifest: transform::manifest(),
             code: transform::code(),
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_with_a_gap_is_not_spoken_of() {
+    fn window_with_gap_is_not_reported() {
         let mut host = rehearsing(1);
         host.tried(trial(0, "2"));
         host.failed(ChangeId(5), &Stop::Halt("the disk is gone".into()));
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn one_command_in_many_is_tried_and_so_many_in_a_window() {
+    fn sampling_rate_and_window_limit_apply() {
         let mut host = rehearsing(10);
         let drawn = (0..10_000)
             .filter(|place| host.wants(ChangeId(5), Index(7), Index(9), *place))

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_past_the_limit_are_left_out_and_counted_a_second_later() {
+    fn excess_lines_are_dropped_and_counted() {
         let mut second = Second::default();
         let mut told = Vec::new();
         let mut admitted = |time: u64, lines: u32| {
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_shown_and_not_sent() {
+    fn control_characters_are_escaped() {
         assert_eq!(printable("é\u{1b}[2J\ta"), "é\\u{1b}[2J\\ta");
     }
 }

@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_with_gaps_tombstones_and_doubled_headers() {
+    fn gaps_tombstones_and_duplicate_headers_round_trip() {
         let batch = Batch::take(&mut encode(&records(&[0, 1, 700]), None)).unwrap();
         assert_eq!(batch.records(), Ok(records(&[0, 1, 700])));
         let stamped = Batch::take(&mut batch.stamped(TimeMs(5), true)).unwrap();
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_consumer_would_stumble_over_is_refused() {
+    fn malformed_batches_are_rejected() {
         let good = encode(&records(&[0, 1]), None);
         assert_eq!(code(good.clone()), Code::NONE);
         assert_eq!(code(encode(&records(&[0, 2]), None)), Code::INVALID_RECORD);

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_is_refused_in_each_packing() {
+    fn decompression_bomb_is_rejected_by_every_codec() {
         for (bytes, expected) in [
             (UNPACKED_BYTES_MAX, Ok(UNPACKED_BYTES_MAX)),
             (UNPACKED_BYTES_MAX + 1, Err(Code::MESSAGE_TOO_LARGE)),
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_hides_behind_what_is_packed() {
+    fn trailing_bytes_are_rejected() {
         for (codec, packed) in packed(b"records") {
             assert_eq!(unpack(codec, packed.clone().into()).unwrap(), "records");
             assert!(

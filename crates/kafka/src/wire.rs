@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arrays_are_counted_together_and_a_count_alone_is_not_believed() {
+    fn element_limit_applies_across_all_arrays() {
         let read = |bytes: Vec<u8>| Vec::<Vec<i8>>::read(&mut Reader::new(bytes.into()), 0).map(drop);
         let halves = |second: usize| {
             let mut out = Vec::new();

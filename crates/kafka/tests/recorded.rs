@@ -6,7 +6,7 @@ use kafka::compression::Budget;
 use kafka::{APIS, Error, Header, Reader, Request};
 
 #[test]
-fn what_each_client_sends_is_read_to_its_last_byte() {
+fn recorded_requests_are_fully_decoded() {
     for client in ["confluent-kafka", "java", "kafka-python", "kafkajs", "kcat"] {
         let mut frames =
             Bytes::from(std::fs::read(format!("{}/tests/frames/{client}.bin", env!("CARGO_MANIFEST_DIR"))).unwrap());
@@ -37,7 +37,7 @@ fn what_each_client_sends_is_read_to_its_last_byte() {
 }
 
 #[test]
-fn the_manual_names_every_api_with_its_versions() {
+fn docs_list_every_api_and_version() {
     for api in APIS {
         let versions = if api.min == api.max {
             api.min.to_string()

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn only_whoever_differs_from_a_majority_is_wrong() {
+    fn difference_requires_majority() {
         assert_eq!(check(3, &[(1, 7), (2, 7), (3, 8)], 3), Some(7));
         assert_eq!(check(3, &[(1, 7), (2, 7), (3, 8)], 1), None);
         assert_eq!(check(3, &[(1, 7), (3, 8)], 3), None, "one against one");
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_differ_are_named_and_without_a_majority_all_are() {
+    fn all_nodes_are_suspect_without_majority() {
         let check = |found: &[(u64, u128)]| -> Vec<u64> {
             let found = found.iter().map(|(node, rows)| (NodeId(*node), digest(*rows)));
             let comparison = Comparison {

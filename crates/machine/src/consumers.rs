@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_goes_forward_and_back_only_when_asked_so() {
+    fn moving_backwards_requires_reset() {
         let mut consumers = KeptConsumers::default();
         assert_eq!(commit(&mut consumers, 8, None, false), Ok(()));
         assert_eq!(commit(&mut consumers, 12, None, false), Ok(()));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn it_stands_within_what_the_stream_holds() {
+    fn offset_must_be_within_stream() {
         let mut consumers = KeptConsumers::default();
         assert_eq!(commit(&mut consumers, 21, None, true), Err("offset_past_end"));
         assert_eq!(commit(&mut consumers, 4, None, true), Err("events_trimmed"));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_readers_under_one_name_the_second_is_told() {
+    fn concurrent_commit_is_rejected() {
         let mut consumers = KeptConsumers::default();
         assert_eq!(
             commit(&mut consumers, 8, Some(5), false),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_names_and_their_number_is_bounded() {
+    fn invalid_names_and_excess_consumers_are_rejected() {
         let mut consumers = KeptConsumers::default();
         let mut make = |name: &str| {
             let commit = Commit {

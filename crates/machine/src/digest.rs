@@ -117,7 +117,7 @@ mod tests {
 
     /// Nodes compare row hashes, so every release must hash the same concatenation of fields.
     #[test]
-    fn a_row_of_any_size_has_the_hash_of_its_parts() {
+    fn row_hash_matches_concatenated_fields() {
         for (key, document) in [(1, 0), (16, 1), (16, 486), (16, 487), (498, 0), (499, 0), (700, 3000)] {
             let (key, document) = (vec![b'k'; key], Bytes::from(vec![b'd'; document]));
             let parts: [&[u8]; 5] = [
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_is_read_as_it_is_written_and_in_no_other_way() {
+    fn parse_accepts_only_display_format() {
         let digest = StateDigest {
             rows: 1 << 100,
             history: 7,

@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_text_keeps_both_its_ends_and_says_what_it_lost() {
+    fn long_string_is_truncated_in_middle() {
         assert_eq!(both_ends("short", 5), "short");
         let long = format!("row {} trapped", "é".repeat(200));
         assert_eq!(

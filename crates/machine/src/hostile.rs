@@ -171,12 +171,12 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn entries_are_read(bytes in hostile(entries())) {
+    fn entry_decoding_is_robust(bytes in hostile(entries())) {
         check::<Entry>(&bytes)?;
     }
 
     #[test]
-    fn manifests_are_read_and_checked(bytes in hostile(vec![manifest().to_bytes()])) {
+    fn manifest_decoding_and_validation_are_robust(bytes in hostile(vec![manifest().to_bytes()])) {
         check::<Manifest>(&bytes)?;
         if let Ok(manifest) = Manifest::from_bytes(&bytes) {
             let _ = manifest.check();
@@ -184,17 +184,17 @@ proptest! {
     }
 
     #[test]
-    fn catalogs_are_read(bytes in hostile(vec![catalog().to_bytes()])) {
+    fn catalog_decoding_is_robust(bytes in hostile(vec![catalog().to_bytes()])) {
         check::<Catalog>(&bytes)?;
     }
 
     #[test]
-    fn positions_are_read(bytes in hostile(vec![position().to_bytes()])) {
+    fn position_decoding_is_robust(bytes in hostile(vec![position().to_bytes()])) {
         check::<Position>(&bytes)?;
     }
 
     #[test]
-    fn sessions_are_read(bytes in hostile(vec![session()])) {
+    fn session_decoding_is_robust(bytes in hostile(vec![session()])) {
         check::<Session>(&bytes)?;
     }
 }

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_has_an_end_and_no_panic() {
+    fn invalid_json_terminates_without_panic() {
         for document in [
             "", "{", "{\"", "{\"a", "{\"a\"", "{\"a\":", "{\"a\":}", "{a:1}", "[", "[,", "\"\\", "{\"a\\\"", "}", ",",
         ] {
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_goes_on_behind_a_value_is_not_one() {
+    fn trailing_input_is_not_single_value() {
         for (text, is_one_value) in [
             (" {\"a\":[1,{}]} ", true),
             ("\"a,b\"", true),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_say_what_their_escapes_mean() {
+    fn string_escapes_are_decoded() {
         let says = |quoted: &str| text(quoted.as_bytes()).map(|said| String::from_utf8_lossy(&said).into_owned());
         assert_eq!(says(r#""a\n\u00e9\ud83d\ude00\/""#).as_deref(), Some("a\né😀/"));
         for broken in [

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_for_authors_of_applications_names_these_limits() {
+    fn documented_limits_match_constants() {
         let memory = MEMORY_PAGES_MAX as usize * (64 << 10);
         let rows = [
             (

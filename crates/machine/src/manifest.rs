@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_past_its_bytes_is_refused() {
+    fn oversized_manifest_is_rejected() {
         let mut manifest = Manifest {
             application: "ledger".into(),
             version: Version(1),

@@ -109,7 +109,7 @@ mod tests {
     use crate::{ChangeId, Index, NodeId, SessionId};
 
     #[test]
-    fn a_decision_goes_from_node_to_node_and_a_newer_name_becomes_a_known_one() {
+    fn decisions_round_trip_and_unknown_codes_fall_back() {
         assert!(NAMES.is_sorted());
         let decisions = [
             Decision::Done { index: Index(7) },

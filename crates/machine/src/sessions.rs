@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn another_request_under_a_used_sequence_is_no_repeat() {
+    fn reused_sequence_is_not_a_retry() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         let hash = |payload: &[u8]| Some(RequestHash::of("ledger", "open", payload));
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_gets_the_first_reply() {
+    fn retry_returns_original_reply() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), Known::New);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_settled_or_below_the_window_is_expired_and_never_new() {
+    fn settled_and_old_sequences_are_expired() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         for sequence in 1..=3 {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_session_expires_by_log_time() {
+    fn idle_session_expires_by_log_time() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         let late = TimeMs(limits::SESSION_IDLE_MS_MAX + 1);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_settled_claim_cannot_reach_past_its_own_sequence() {
+    fn settled_is_capped_at_own_sequence() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         sessions.remember(&claim(1, 900), None, reply(1));
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_sessions_push_out_the_one_unused_for_longest() {
+    fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
         for id in 0..=limits::SESSIONS_MAX as u64 {
             sessions.open(SessionId(id), None, TimeMs(id / 1000));

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_is_answered_with_a_failure_that_a_repeat_gets_too() {
+    fn skipped_commands_and_their_retries_fail() {
         let mut machine = machine();
         let payload = entry(&[None, Some(1)]);
         let replies = machine
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_skipped_is_part_of_the_digest() {
+    fn skip_affects_digest() {
         let digest = |claims: &[Option<u64>], by: u64| {
             let mut machine = machine();
             let skipped = machine.skip(Index(7), &entry(claims), (Index(by), &decision(7)), LEVEL_MAX);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_passed_by_too() {
+    fn undecodable_entry_can_be_skipped() {
         let requests = entry(&[None]);
         for payload in [&b"\xff\xff"[..], &requests[..requests.len() - 1], &[]] {
             let mut machine = machine();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn in_its_place_the_decision_finds_it_done_or_this_machine_on_another_way() {
+    fn skip_decision_detects_divergence() {
         let mut machine = machine();
         let skipped = machine.skip(Index(7), &entry(&[None]), (Index(9), &decision(7)), LEVEL_MAX);
         skipped.expect("it is passed by");
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn at_a_level_that_is_not_known_here_nothing_is_passed_by() {
+    fn skip_parks_at_unsupported_level() {
         let mut machine = machine();
         machine.catalog_mut().cluster.level = Level(2);
         let parked = machine.skip(Index(7), &entry(&[None]), (Index(9), &decision(7)), Level(1));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_kind_is_taken_for_a_decision() {
+    fn other_entry_kinds_are_not_skip_decisions() {
         for body in one_of_each() {
             let expected = match &body {
                 Body::SkipEntry(skip) => Some(skip.clone()),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_bounded() {
+    fn reason_length_is_limited() {
         let reason = |bytes: usize| SkipEntry {
             entry: Index(7),
             reason: "x".repeat(bytes),

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_and_version_is_counted_by_itself_however_many_there_are() {
+    fn commands_and_versions_are_counted_separately() {
         let mut usage = KeptUsage::default();
         for round in 0..3 {
             for number in 0..RECENT as u16 + 3 {

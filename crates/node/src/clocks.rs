@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_alone_in_what_it_shows_moves_nothing() {
+    fn outlier_clock_is_ignored() {
         for date_ms in [9_000_000, 3] {
             let (clocks, dial) = node(&[1, 2, 3], date_ms);
             clocks.read(NodeId(2), 5_000);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_time_goes_on_from_where_the_log_is() {
+    fn time_advances_without_a_majority() {
         let (clocks, dial) = node(&[1, 2, 3], 9_000_000);
         assert_eq!((clocks.log_time().0, clocks.off_ms()), (1_000, 0));
         dial.pass(250);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn time_never_goes_back() {
+    fn log_time_never_decreases() {
         let (clocks, dial) = node(&[1], 7_000);
         assert_eq!(clocks.log_time().0, 7_000);
         dial.date_ms.store(2_000, Ordering::Relaxed);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_ahead_goes_on_a_tenth_slower_until_the_clocks_have_caught_up() {
+    fn log_time_slows_until_clocks_catch_up() {
         let (clocks, dial) = node(&[1], 7_000);
         assert_eq!((clocks.log_time().0, clocks.ahead_ms()), (7_000, 0));
         dial.date_ms.store(6_000, Ordering::Relaxed);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_vote_has_no_say_about_the_time() {
+    fn learner_clock_is_ignored() {
         let (clocks, _) = node(&[2, 3, 4], 9_000_000);
         for other in [2, 3, 4] {
             clocks.read(NodeId(other), other * 1_000);

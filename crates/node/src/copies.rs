@@ -197,7 +197,7 @@ mod tests {
     use crate::repair::wait_for;
 
     #[test]
-    fn the_place_is_for_one_copy_until_it_ends_or_is_idle() {
+    fn slot_is_exclusive_until_released_or_idle() {
         let at = |seconds: u64| Moment(Duration::from_secs(seconds));
         let idle = COPY_IDLE.as_secs();
         let (first, second) = (CopyId(1), CopyId(2));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_holds_so_many_entries_and_none_past_the_last() {
+    async fn page_respects_size_limit_and_last_index() {
         let environment = environment::real::environment();
         let directory = tempfile::tempdir().expect("a directory");
         let identity = Identity {

@@ -89,13 +89,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_as_ever_between_close_nodes_and_grow_with_the_round_trip() {
+    fn timeouts_scale_with_round_trip() {
         let percent = [0, 2, 20, 50, 51, 80, 200, 330, 5_000].map(|ms| percent_for(Duration::from_millis(ms)));
         assert_eq!(percent, [100, 100, 100, 100, 125, 175, 400, 675, SLOWER_MAX * 100]);
     }
 
     #[tokio::test]
-    async fn the_farthest_voter_counts_and_a_late_answer_does_not() {
+    async fn farthest_voter_sets_pace_ignoring_outliers() {
         let environment = Environment {
             pace: Arc::default(),
             ..real::environment()

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_slow_after_a_while_and_hands_over_to_one_that_is_twice_as_fast() {
+    fn sustained_slowness_is_detected() {
         let fitness = Fitness::default();
         let look = |late_ms: u64, sync_ms: u64| {
             let syncs = Synced {

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_learner_votes_once_it_has_lagged_no_more_than_it_may_for_a_while() {
+    fn learner_must_stay_caught_up() {
         let last = Index(1000);
         assert!(has_caught_up(last, Some(Index(1000 - PROMOTE_LAG_MAX))));
         assert!(!has_caught_up(last, Some(Index(1000 - PROMOTE_LAG_MAX - 1))));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_takes_as_long_as_the_last_bytes_took() {
+    fn catch_up_estimate_uses_recent_rate() {
         let at = |seconds, lacks| (Moment::default() + Duration::from_secs(seconds), lacks);
         let course = |before, now| Course { before, now };
         let comes = course(at(0, 900), at(2, 700));

@@ -729,7 +729,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_bounded_in_names_and_payload() {
+    fn request_size_limits_are_enforced() {
         let request = |name: usize, payload: usize| Request {
             caller: None,
             claim: None,
@@ -751,7 +751,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_control_entry_carries_is_counted() {
+    fn control_entry_size_is_measured() {
         for (bytes, fits) in [
             (log_limits::ENTRY_BYTES_MAX, true),
             (log_limits::ENTRY_BYTES_MAX + 1, false),

@@ -94,7 +94,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn frames_are_read(bytes in hostile(streams()), reseal: bool) {
+    fn fuzz_frame_decoder(bytes in hostile(streams()), reseal: bool) {
         let bytes = if reseal { resealed(bytes) } else { bytes };
         let ((found, _), peak) = peak_bytes(|| read_all(&bytes));
         prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
@@ -107,13 +107,13 @@ proptest! {
     }
 
     #[test]
-    fn first_frames_are_read(bytes in hostile(vec![hello().to_bytes(), welcome().to_bytes()])) {
+    fn fuzz_handshake_decoders(bytes in hostile(vec![hello().to_bytes(), welcome().to_bytes()])) {
         check::<Hello>(&bytes)?;
         check::<Welcome>(&bytes)?;
     }
 
     #[test]
-    fn answers_to_proposals_are_read(bytes in hostile(vec![
+    fn fuzz_proposal_response_decoder(bytes in hostile(vec![
         Proposed::Done(machine::Index(300)).to_bytes(),
         Proposed::Registered(NodeId(3)).to_bytes(),
         Proposed::Refused("no".into()).to_bytes(),
@@ -122,7 +122,7 @@ proptest! {
     }
 
     #[test]
-    fn answers_to_commands_are_read(bytes in hostile(vec![
+    fn fuzz_command_reply_decoder(bytes in hostile(vec![
         Passed::<machine::Reply>(Err(machine::SubmitError::DiskFull("no room".into()))).to_bytes(),
         Passed(Ok(machine::Reply {
             index: machine::Index(300),

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_gets_fewer_replies_than_requests_hears_that_it_is_unknown() {
+    fn missing_replies_are_reported_as_unknown() {
         let reply = |index| Reply {
             index: Index(index),
             outcome: Outcome::SessionExpired,

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_taken_back_is_crossed_and_the_last_of_the_others() {
+    fn revertible_and_latest_switches_are_retained() {
         let of = |changes: Vec<Change>| {
             let changes = changes.into_iter().enumerate();
             let catalog = Catalog {
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_state_before_the_oldest_switch_that_can_be_afforded_is_kept() {
+    fn oldest_affordable_start_is_chosen() {
         let starts = [(Index(0), 0), (Index(10), 5), (Index(20), 5)];
         let log_bytes = |start: Index| 100 - start.0;
         let choose = |crossings: &[u64], bytes_max: u64| {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_log_is_purged_only_as_far_as_it_is_not_held_and_the_rest_once_it_is_not() {
+    async fn purge_is_deferred_while_log_is_pinned() {
         let directory = tempfile::tempdir().expect("a directory");
         let log = log(&directory.path().join("log"), 100).await;
         let keeper = Keeper::open(real::environment().disk, directory.path(), ClusterId(7)).expect("it opens");

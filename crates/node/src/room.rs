@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn below_the_reserve_nothing_new_is_taken_and_the_text_says_what_to_do() {
+    fn writes_are_rejected_below_reserve() {
         let plenty = Room::new(0);
         plenty.look(0);
         assert_eq!(plenty.check(Purpose::Work), Ok(()));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_room_has_the_reserve_but_for_the_last_of_it() {
+    fn reserve_is_usable_down_to_hard_minimum() {
         let room = Room::new(1000);
         for (free, leader, follower) in [
             (250, true, true),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_can_be_taken_back_where_none_can_be_made() {
+    fn ending_a_change_may_use_reserve() {
         for ends in [Step::Abort, Step::Revert, Step::Finalize, Step::Confirm] {
             assert_eq!(in_log(step(ends, 10)), Purpose::Relief, "{ends:?}");
             assert_eq!(in_log(step(ends, RELIEF_BYTES_MAX)), Purpose::Work, "{ends:?}");

@@ -418,7 +418,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_being_read_is_kept_up_to_a_limit_and_as_long_as_it_is_read() {
+    async fn snapshots_being_read_are_retained_within_limit() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
         let keeper = Keeper::open(disk, directory.path(), ClusterId(1)).expect("it opens");
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_is_held_is_kept_however_old_and_goes_with_the_next() {
+    async fn pinned_snapshot_is_retained_until_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
         let keeper = Keeper::open(disk, directory.path(), ClusterId(1)).expect("it opens");
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_named_in_one_way_only() {
+    fn only_canonical_file_names_are_accepted() {
         let name = segment_name("ledger.transfers", Offset(12));
         assert_eq!(name, "streams/ledger.transfers/00000000000000000012.segment");
         assert_eq!(

@@ -250,7 +250,7 @@ async fn read(member: &Member, from: u64) -> Result<Vec<u64>, u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_trimmed_by_hand_gives_its_room_back_and_stays_trimmed() {
+async fn manual_trim_frees_space_and_persists() {
     let world = World::new(Retention::default());
     let a = world.start("a", None).await;
     world.install(&[&a]).await;
@@ -298,7 +298,7 @@ async fn a_stream_trimmed_by_hand_gives_its_room_back_and_stays_trimmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_are_kept_to_their_limit_on_every_node_alike_whoever_leads() {
+async fn retention_is_identical_across_nodes_and_leaders() {
     let world = World::new(Retention {
         bytes: Some(10_000),
         age: None,
@@ -337,7 +337,7 @@ async fn streams_are_kept_to_their_limit_on_every_node_alike_whoever_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_survives_its_leader_and_is_the_same_on_every_node() {
+async fn consumer_offset_survives_leader_change() {
     let world = World::new(Retention::default());
     let a = world.start("a", None).await;
     let b = world.start("b", Some(&a.peer)).await;
@@ -395,7 +395,7 @@ async fn a_consumer_survives_its_leader_and_is_the_same_on_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_joins_by_a_snapshot_gets_trimmed_streams_and_consumers_as_they_are() {
+async fn snapshot_transfers_trimmed_streams_and_consumers() {
     let world = World {
         snapshot_log_bytes: 1 << 10,
         ..World::new(Retention::default())
@@ -437,7 +437,7 @@ async fn a_node_that_joins_by_a_snapshot_gets_trimmed_streams_and_consumers_as_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_are_trimmed_also_when_the_disk_takes_nothing_else() {
+async fn trim_succeeds_on_full_disk() {
     let mut world = World::new(Retention::default());
     let a = world.start("a", None).await;
     world.install(&[&a]).await;

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_struct_is_read_by_the_names_of_its_fields_at_every_depth() {
+    fn structs_require_named_fields_at_every_depth() {
         let whole =
             r#"{"from":"LAS","to":"DTW","legs":[{"miles":7,"at":[1,2]}],"cabin":{"First":{"seat":3}},"more":[1]}"#;
         let flight: Flight<'_> = read(whole).expect("read");

@@ -183,7 +183,7 @@ mod tests {
     use super::{after_prefix, page_rows};
 
     #[test]
-    fn a_page_asks_for_what_will_fit() {
+    fn page_size_follows_average_row_size() {
         assert_eq!(page_rows(0, 0), 32);
         assert_eq!(page_rows(32, 3200), 327);
         assert_eq!(page_rows(32, 32 * 9), 1024);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_after_a_prefix() {
+    fn after_prefix_is_exclusive_upper_bound() {
         assert_eq!(after_prefix(b"ab"), Some(b"ac".to_vec()));
         assert_eq!(after_prefix(b"a\xff\xff"), Some(b"b".to_vec()));
         assert_eq!(after_prefix(b"\xff"), None);

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_version_wrote_outlives_an_update_by_one_that_does_not_know_it() {
+    fn update_preserves_unknown_fields() {
         let paid = r#"{"owner":"Ada","balance":8,"address":{"city":"London"},"cards":[{"city":"Rome"}],"colour":"r\u0065d","a \"b":null}"#;
         let pay = |account: &mut Account| {
             account.balance += 1;
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_is_written_anew_has_nothing_of_the_one_before() {
+    fn replacing_a_document_drops_unknown_fields() {
         let blind = after(|context| {
             let owner = "Bo".to_owned();
             context.table("accounts").put("1", &Owner { owner }).expect("written");
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_last_counts_whatever_read_the_row_since() {
+    fn unknown_fields_come_from_latest_write() {
         let written = after(|context| {
             let mut owner = context
                 .table::<Owner>("accounts")

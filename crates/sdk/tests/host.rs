@@ -41,7 +41,7 @@ fn answer(run: impl Fn(&mut Context<'_>) -> Result<Reply, Refusal> + Send + Sync
 }
 
 #[test]
-fn scans_go_over_pages_in_both_directions_and_stop_where_told() {
+fn scans_page_in_both_directions_within_bounds() {
     fn numbers(rows: &[sdk::Row<u32>]) -> Result<Reply, Refusal> {
         Reply::json(&rows.iter().map(|row| row.document).collect::<Vec<_>>())
     }
@@ -62,7 +62,7 @@ fn scans_go_over_pages_in_both_directions_and_stop_where_told() {
 }
 
 #[test]
-fn a_visitor_that_refuses_ends_the_scan() {
+fn visitor_refusal_ends_scan() {
     let stop = only(|context| {
         context.table::<u32>("numbers").scan().each(|_, number| match number {
             3 => Err(Refusal::new("three")),
@@ -76,7 +76,7 @@ fn a_visitor_that_refuses_ends_the_scan() {
 }
 
 #[test]
-fn a_document_of_another_form_is_a_refusal_that_names_it() {
+fn malformed_document_refusal_names_the_row() {
     let read = only(|context| Reply::json(&context.table::<String>("numbers").get("007")?));
     let refusal = host().query(&read, "ask", &()).expect_err("a refusal");
     assert_eq!(refusal["code"], "malformed");
@@ -88,7 +88,7 @@ fn a_document_of_another_form_is_a_refusal_that_names_it() {
 }
 
 #[test]
-fn what_cannot_be_json_is_a_refusal() {
+fn unserializable_value_is_refused() {
     let write = only(|context| {
         let unkeyed = std::collections::BTreeMap::from([((1, 2), 3)]);
         context.emit_unkeyed("numbers.events", &unkeyed)?;
@@ -99,7 +99,7 @@ fn what_cannot_be_json_is_a_refusal() {
 }
 
 #[test]
-fn time_index_and_chance_are_the_hosts() {
+fn time_index_and_random_come_from_host() {
     let mut host = MemoryHost::new(&[], &[]);
     host.set_time_ms(77);
     let look = only(|context| {
@@ -115,7 +115,7 @@ fn time_index_and_chance_are_the_hosts() {
 }
 
 #[test]
-fn misuse_does_not_return_and_leaves_nothing_behind() {
+fn misuse_panics_and_has_no_effect() {
     let misuses: [fn(&mut Context<'_>); 3] = [
         |context| context.table::<u32>("numbers").delete("001"),
         |context| context.host().put("numbers", b"001", b"0"),
@@ -143,7 +143,7 @@ fn misuse_does_not_return_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn queries_and_migrations_that_are_not_there_are_refused() {
+fn unhandled_calls_are_refused() {
     struct Bare;
     impl Application for Bare {
         fn apply(&self, _: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
@@ -182,7 +182,7 @@ fn people() -> MemoryHost {
 }
 
 #[test]
-fn an_index_finds_rows_by_their_values_over_pages_and_in_both_directions() {
+fn index_scans_filter_page_and_reverse() {
     let mut host = people();
     let fill = only(|context| {
         let mut table = context.table::<serde_json::Value>("people");
@@ -213,7 +213,7 @@ fn an_index_finds_rows_by_their_values_over_pages_and_in_both_directions() {
 }
 
 #[test]
-fn a_unique_index_refuses_what_leaves_two_alike() {
+fn unique_index_refuses_duplicates() {
     let mut host = people();
     let put = |key: &'static str, name: &'static str| {
         only(move |context| {
@@ -228,7 +228,7 @@ fn a_unique_index_refuses_what_leaves_two_alike() {
 }
 
 #[test]
-fn a_command_for_later_runs_once_its_time_has_come() {
+fn timer_runs_once_when_due() {
     let mut host = MemoryHost::new(&["numbers"], &[]);
     let remind = |context: &mut Context<'_>, command: Command<'_>| match command.name {
         "ask" => {
@@ -265,7 +265,7 @@ fn a_command_for_later_runs_once_its_time_has_come() {
 }
 
 #[test]
-fn rows_are_kept_until_their_time_unless_they_are_written_again() {
+fn rows_expire_unless_rewritten() {
     struct Leases;
     impl Application for Leases {
         fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_gap_counts_the_edges_and_nothing_outside() {
+    fn longest_gap_is_bounded_by_window() {
         let seen = Acknowledgements::default();
         for at in [0, 10, 40, 20, 90] {
             seen.record(ms(at));

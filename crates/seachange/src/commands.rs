@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn how_to_write_is_seen_before_the_line_is_understood() {
+    fn output_options_are_read_before_parsing() {
         for (line, json, color) in [
             ("seachange status", false, ColorWhen::Auto),
             ("seachange no-such --json --color never", true, ColorWhen::Never),
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_shows_an_example_that_is_understood() {
+    fn every_command_has_a_valid_example() {
         let mut found = Vec::new();
         commands(&Arguments::command(), "seachange", &mut found);
         assert!(found.len() > 20, "{found:?}");

@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_said_gives_a_node_on_loopback() {
+    fn defaults_listen_on_loopback() {
         let config = load(&Flags::default(), "").unwrap();
         assert_eq!(config.name, "a");
         assert_eq!(config.http.to_string(), "127.0.0.1:7070");
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_goes_before_the_file_and_the_file_before_the_default() {
+    fn flag_overrides_file_and_file_overrides_default() {
         let flags = Flags {
             name: Some("b".into()),
             ..Flags::default()
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn listening_beyond_loopback_needs_leave() {
+    fn non_loopback_address_needs_insecure_network() {
         for address in ["0.0.0.0:7070", "192.0.2.1:7070", "[::]:7070", "node.example:7070"] {
             let flags = Flags {
                 http: Some(address.into()),
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_nobody_can_connect_to_is_not_advertised() {
+    fn wildcard_address_needs_advertised_address() {
         let flags = Flags {
             http: Some("0.0.0.0:7070".into()),
             insecure_network: Some(true),
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_its_name() {
+    fn invalid_setting_error_names_the_flag() {
         let refused = |file: &str| load(&Flags::default(), file).unwrap_err().to_string();
         assert!(refused("name = \"Ä\"").contains("--name"));
         assert!(refused("http = \"7070\"").contains("--http"));
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_proxies_are_names_alone() {
+    fn allowed_hosts_accepts_only_host_names() {
         let config = load(&Flags::default(), "allowed_hosts = \"sea.example, localhost,\"").unwrap();
         assert_eq!(config.allowed_hosts, ["sea.example", "localhost"]);
         for refused in ["https://sea.example", "sea.example:443", "a b"] {
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_is_a_setting_of_the_file() {
+    fn every_flag_has_a_file_setting() {
         let command = <Flags as clap::Args>::augment_args(clap::Command::new("serve"));
         let values = |name: &str| match name {
             "http" | "peer" | "advertise_http" | "advertise_peer" | "join" => "\"127.0.0.1:0\"",
@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_setting_says_nothing() {
+    fn empty_setting_counts_as_unset() {
         let file =
             "name = \"\"\ndata = \"\"\nhttp = \" \"\njoin = \"\"\nlog = \"\"\notlp_endpoint = \"\"\ncache_bytes = \"\"";
         assert_eq!(
@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_kept_whole_unless_a_limit_is_set_and_not_taken_back() {
+    fn stream_retention_is_unlimited_by_default() {
         let config = load(&Flags::default(), "").unwrap();
         assert_eq!(
             (config.limits.stream_retain_bytes, config.limits.stream_retain),
@@ -564,7 +564,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_that_does_not_exist_is_refused() {
+    fn unknown_setting_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.toml");
         std::fs::write(&path, "nmae = \"a\"").unwrap();
@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_within_their_limits() {
+    fn size_limits_are_enforced() {
         type Set = fn(&mut LimitsFlags, u64);
         type Get = fn(&Limits) -> u64;
         let all: [(&str, u64, u64, Set, Get); 7] = [

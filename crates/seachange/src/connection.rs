@@ -334,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_taken_as_people_have_them() {
+    fn addresses_are_normalized() {
         for text in [
             "127.0.0.1:7070",
             " 127.0.0.1:7070 ",
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_error_has_its_exit_code() {
+    fn errors_map_to_exit_codes() {
         let problem = |code| client::Error::Problem(Box::new(Problem::new(code, "because")));
         for (error, exit) in [
             (client::Error::Unavailable("refused".into()), Exit::Unreachable),

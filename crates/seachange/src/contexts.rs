@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contexts_are_read_as_they_were_written_and_trouble_is_told() {
+    fn contexts_round_trip_and_report_parse_errors() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("seachange/contexts.toml");
         assert_eq!(Contexts::load_from(&path).unwrap(), Contexts::default());
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_is_found_where_it_stands() {
+    fn flag_value_is_found_in_arguments() {
         let value = |line: &str, flag| value_of(&line.split(' ').map(OsString::from).collect::<Vec<_>>(), flag);
         assert_eq!(value("seachange status --context blue", FLAG).as_deref(), Some("blue"));
         assert_eq!(value("seachange status --context=blue", FLAG).as_deref(), Some("blue"));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_command_line_says_goes_first() {
+    fn command_line_overrides_context() {
         let context = Context {
             ca: Some("own.crt".into()),
             certificate: Some("own-ada.crt".into()),

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn data_goes_when_its_time_is_over_and_the_directory_stays_taken() {
+    async fn data_is_purged_but_marker_remains() {
         let (disk, place) = (real::environment().disk, tempfile::tempdir().unwrap());
         let (data, hour) = (place.path(), Duration::from_secs(3600));
         let look = |kept, now_ms| look(&disk, data, kept, now_ms).unwrap();

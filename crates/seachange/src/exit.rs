@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_an_object_for_programs() {
+    fn error_is_formatted_as_json() {
         let stopped = Stopped::failed("there is no row", "look elsewhere").coded("row_not_found");
         assert_eq!(
             to_json(&stopped.into()),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_code_is_found_under_any_context() {
+    fn exit_code_survives_added_context() {
         let stopped = anyhow::Error::new(Stopped::new(Exit::Unreachable, "no node answers", "start one"));
         assert_eq!(exit_of(&stopped.context("while sending")), Exit::Unreachable);
         let pipe = anyhow::Error::new(std::io::Error::from(std::io::ErrorKind::BrokenPipe));

@@ -36,7 +36,7 @@ proptest! {
     #![proptest_config(cases(1000))]
 
     #[test]
-    fn files_of_commands_are_read_or_refused(bytes in hostile(files())) {
+    fn malformed_payload_files_do_not_panic(bytes in hostile(files())) {
         let Ok(mut payloads) = Payloads::open(Box::new(Cursor::new(bytes)), &Expected::default()) else {
             return Ok(());
         };
@@ -49,7 +49,7 @@ proptest! {
     }
 
     #[test]
-    fn configurations_are_read(bytes in hostile(vec![CONFIG.as_bytes().to_vec()])) {
+    fn malformed_configurations_do_not_panic(bytes in hostile(vec![CONFIG.as_bytes().to_vec()])) {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let (config, peak) = peak_bytes(|| Config::of_text(&text));
         prop_assert!(peak <= (64 << 10) + 256 * text.len(), "{peak} for {}", text.len());
@@ -60,7 +60,7 @@ proptest! {
     }
 
     #[test]
-    fn addresses_are_read(bytes in hostile(vec![b"127.0.0.1:7070".to_vec(), b"[::1]:1".to_vec(), b"a-b.example:80".to_vec()])) {
+    fn accepted_addresses_round_trip(bytes in hostile(vec![b"127.0.0.1:7070".to_vec(), b"[::1]:1".to_vec(), b"a-b.example:80".to_vec()])) {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         if let Ok(address) = text.parse::<Address>() {
             prop_assert_eq!(address.to_string().parse::<Address>(), Ok(address));
@@ -68,7 +68,7 @@ proptest! {
     }
 
     #[test]
-    fn command_lines_are_understood_or_refused(bytes in hostile(vec![
+    fn malformed_command_lines_do_not_panic(bytes in hostile(vec![
         b"seachange\nsend\nledger\nopen\n{}\n--at\n127.0.0.1:1\n--json".to_vec(),
         b"seachange\n--color\nnever\nscan\nledger\naccounts\n--limit\n10\n--prefix\na".to_vec(),
         b"seachange\nserve\n--http\n127.0.0.1:0\n--cache-bytes\n16777216".to_vec(),

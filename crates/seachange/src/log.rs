@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_finds_no_room_is_counted_and_told_of_where_it_is_missing() {
+    async fn overflow_is_counted_and_reported_in_place() {
         let log = log();
         let long = vec![b'x'; WAITING_BYTES_MAX / 2];
         for line in [&b"first\n"[..], &long, &long, b"short\n"] {
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_nobody_takes_is_counted_and_told_of_once_somebody_does() {
+    async fn failed_writes_are_counted_and_reported_later() {
         let log = log();
         let broken = || Err(ErrorKind::BrokenPipe.into());
         for line in ["1\n", "2\n", "3\n"] {
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_may_be_taken_in_pieces() {
+    async fn partial_writes_are_completed() {
         let log = log();
         log.add(b"whole\n".to_vec());
         let answers = vec![

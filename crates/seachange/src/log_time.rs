@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_log_that_is_noticeably_ahead_is_worth_a_word() {
+    fn warning_appears_only_above_threshold() {
         assert_eq!(ahead(AHEAD_MS_MAX), None);
         let text = ahead(3_600_000).unwrap_or_default();
         assert!(text.contains("is 1h ahead") && text.contains("in 10h;"), "{text}");

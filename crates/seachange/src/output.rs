@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_users_wrote_cannot_steer_the_terminal_or_begin_a_line() {
+    fn user_text_cannot_control_the_terminal() {
         let hostile = "red\u{1b}[31m\u{9b}0m\u{7f}\u{202e}\nada\t1";
         assert_eq!(escaped(hostile), "red\\u001b[31m\\u009b0m\\u007f\\u202e\nada\t1");
         assert_eq!(one_line(hostile), "red\\u001b[31m\\u009b0m\\u007f\\u202e\\nada\\t1");
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_one_line_where_others_follow() {
+    fn documents_are_flattened_to_one_line() {
         assert_eq!(text(b"{\n\t\"a\": \"x\\ny\"\n}"), "{  \"a\": \"x\\ny\" }");
         assert_eq!(text(b"a\nb"), "a\\nb");
         assert_eq!(whole_text(b"a\nb"), "a\nb");
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn the_progress_has_its_templates() {
+    fn progress_templates_parse() {
         for template in [OF_KNOWN_SIZE, OF_UNKNOWN_SIZE] {
             assert!(ProgressStyle::with_template(template).is_ok());
         }
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
+    fn columns_fit_their_widest_cell() {
         let rows = [["name", "at"], ["a", "127.0.0.1:1"]].map(|row| row.map(str::to_owned).to_vec());
         assert_eq!(columns(&rows), "name  at\na     127.0.0.1:1");
     }

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_is_missing_or_wrong_is_named() {
+    fn invalid_package_errors_name_the_cause() {
         let manifest: &[u8] = b"application = \"a\"\nversion = 1\nmodule = \"a.wasm\"";
         assert!(refused(&[]).contains("manifest.toml"));
         assert!(refused(&[("manifest.toml", b"application = 1")]).contains("manifest"));

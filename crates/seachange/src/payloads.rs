@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_json_stay_lines_with_or_without_a_mark_in_front() {
+    fn ndjson_is_read_with_or_without_bom() {
         for mark in ["", "\u{feff}"] {
             let (taken_for, payloads) = read(format!("{mark}{{\"a\":1}}\r\n\n[1,2]\nnonsense").as_bytes());
             assert_eq!(taken_for, "NDJSON");
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_gives_its_elements_in_one_line_each() {
+    fn array_elements_become_single_line_payloads() {
         let (taken_for, payloads) = read(b"[\n  {\n    \"a b\": \"x\\\" ]\",\n    \"c\": 66.0\n  },\n  [1, 2]\n]\n");
         assert_eq!(taken_for, "JSON");
         assert_eq!(payloads, [r#"1 {"a b":"x\" ]","c":66}"#, "2 [1,2]"]);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_is_unpacked() {
+    fn compressed_files_are_decompressed() {
         use std::io::Write;
         let text = b"{\"a\":1}\n{\"a\":2}\n";
         let mut gzipped = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_with_a_way_out() {
+    fn unreadable_files_are_rejected_with_remedy() {
         let utf16: Vec<u8> = "\u{feff}{\"a\":1}\n"
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_no_command_may_have_is_passed_over() {
+    fn oversized_payload_is_skipped() {
         let long = "x".repeat(COMMAND_BYTES_MAX);
         let (_, payloads) = read(format!("{{\"a\":1}}\n\"{long}\"\n{{\"a\":2}}\n").as_bytes());
         assert_eq!(payloads.len(), 3);

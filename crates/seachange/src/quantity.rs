@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read() {
+    fn sizes_are_parsed() {
         for (text, size) in [
             ("268435456", 256 << 20),
             ("256MiB", 256 << 20),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_in_the_unit_of_the_setting() {
+    fn durations_are_parsed_in_setting_unit() {
         assert_eq!(
             [seconds("90"), seconds("10m"), seconds("1h 30m")],
             [Ok(90), Ok(600), Ok(5400)]

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_are_for_terminals_and_for_whoever_insists() {
+    fn colours_follow_terminal_and_flag() {
         let none = |_: &str| None;
         let no_color = |name: &str| (name == "NO_COLOR").then(|| "1".to_owned());
         let empty = |name: &str| (name == "NO_COLOR").then(String::new);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_coloured_is_as_it_was() {
+    fn uncoloured_text_is_unchanged() {
         assert_eq!(painted("all is well", Mark::Good, false), "all is well");
         let painted_well = painted("all is well", Mark::Good, true);
         assert_eq!(crate::output::escaped(&painted_well), "\u{1b}[32mall is well\u{1b}[0m");

@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_plan_and_the_plan_reads_back() {
+    fn plan_is_deterministic_and_round_trips() {
         for seed in 1..200 {
             let script = plan(seed);
             assert_eq!(script, plan(seed));

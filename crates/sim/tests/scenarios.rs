@@ -6,7 +6,7 @@ use sim::explore::run_all;
 use sim::script::Script;
 
 #[test]
-fn every_scenario_prints_what_is_recorded() {
+fn scenarios_match_recorded_output() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let mut files: Vec<_> = std::fs::read_dir(directory)
         .expect("the scenarios")

@@ -7,7 +7,7 @@ use sim::plan::plan;
 const SEEDS: [u64; 11] = [1, 2, 5, 12, 15, 152, 246, 395, 2078, 2264, 2404];
 
 #[test]
-fn the_fixed_seeds_hold() {
+fn fixed_seeds_pass() {
     let reports = run_all(&SEEDS.map(plan)).expect("runs");
     assert_eq!(reports.len(), SEEDS.len());
     for (seed, report) in SEEDS.into_iter().zip(reports) {
@@ -22,7 +22,7 @@ fn the_fixed_seeds_hold() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_trace_byte_for_byte() {
+fn same_seed_produces_identical_trace() {
     for seed in [2, 5] {
         let (one, other) = (run_apart(&plan(seed), true), run_apart(&plan(seed), true));
         let (one, other) = (one.expect("a run").trace_text, other.expect("a run").trace_text);

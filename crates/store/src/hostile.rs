@@ -50,7 +50,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn batches_are_read(bytes in hostile(vec![batch_of(1), batch_of(2), batch_of(20)]), reseal: bool) {
+    fn batch_decoding_is_robust(bytes in hostile(vec![batch_of(1), batch_of(2), batch_of(20)]), reseal: bool) {
         let bytes = Bytes::from(if reseal { resealed(bytes) } else { bytes });
         let (decoded, peak) = peak_bytes(|| {
             let _ = batch::whole_bytes(&bytes);
@@ -73,7 +73,7 @@ proptest! {
     }
 
     #[test]
-    fn the_beginnings_of_files_are_read(bytes in hostile(vec![crate::format::IDENTITY.prefix().to_vec()])) {
+    fn prefix_check_is_robust(bytes in hostile(vec![crate::format::IDENTITY.prefix().to_vec()])) {
         for format in [crate::format::IDENTITY, crate::format::LOG_SEGMENT, crate::format::STREAM_SEGMENT] {
             let (_, peak) = peak_bytes(|| format.check(&bytes, Path::new("data/some/file")));
             prop_assert!(peak <= may_hold(0), "{peak}");

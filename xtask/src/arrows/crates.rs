@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arrow_that_is_not_in_the_list_is_found_under_any_name() {
+    fn forbidden_dependency_is_found_under_any_name() {
         for manifest in [
             "[dependencies]\nnode.workspace = true",
             "[dependencies]\nother = { package = \"seachange-node\", path = \"../node\" }",
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heavy_crate_of_others_stays_in_its_room() {
+    fn restricted_dependencies_are_rejected_elsewhere() {
         assert_eq!(problems("edge", "[dependencies]\nopenraft = \"1\"").len(), 1);
         assert_eq!(
             problems("node", "[dependencies]\nopenraft = \"1\""),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_crate_asks_for_a_place_in_the_list() {
+    fn new_crate_requires_allow_list_entry() {
         assert!(problems("attic", "")[0].contains("not in the allow-list"));
     }
 }

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_banned_word_is_found_however_it_comes_in() {
+    fn banned_path_is_found_in_any_form() {
         for text in [
             "fn a() { tokio::spawn(b()); }",
             "use tokio::{sync::mpsc, time::sleep};",
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_code_or_no_such_word_is_left_alone() {
+    fn comments_strings_and_similar_names_are_ignored() {
         for text in [
             "// tokio::spawn is banned",
             "const A: &str = \"openraft\";",
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn engines_are_named_in_their_rooms_only() {
+    fn engines_are_restricted_to_their_modules() {
         assert_eq!(check_file("crates/node/src/driver.rs", "use openraft::Raft;").len(), 1);
         assert_eq!(
             check_file("crates/node/src/raft/mod.rs", "use openraft::Raft;"),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_knows_no_world_and_no_chance() {
+    fn machine_rejects_io_time_and_hash_maps() {
         for text in [
             "use std::collections::HashMap;",
             "use std::fs;",

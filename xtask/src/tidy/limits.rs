@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_without_a_test_is_found() {
+    fn untested_limit_is_reported() {
         assert_eq!(problems("", "A_MAX; B_MAX; held_max").len(), 0);
         let found = problems("", "A_MAX; // B_MAX\nheld_max_of");
         assert_eq!(found.len(), 2, "{found:?}");
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_of_another_crate_counts_only_for_the_machine() {
+    fn only_machine_limits_may_be_tested_elsewhere() {
         let mut limits = Limits::new("").unwrap();
         limits.note("crates/edge/src/limits.rs", "pub const A_MAX: usize = 1;");
         limits.note("crates/machine/src/limits.rs", "pub const C_MAX: usize = 1;");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exemption_needs_a_reason_and_a_use() {
+    fn exemption_must_be_justified_and_used() {
         let exempt = "[\"crates/edge/src/limits.rs\"]\nB_MAX = \"the size of a buffer\"\n";
         assert_eq!(problems(exempt, "A_MAX; held_max").len(), 0);
         let found = problems(exempt, "A_MAX; B_MAX; held_max");

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_that_leads_nowhere_is_found() {
+    fn broken_links_are_reported() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let text =
             "[a](Cargo.toml) [b](src#none) [c](https://a.example/b#c)\n```\n[d](none)\n```\n[e](none.md), [f](../none)";
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn headings_have_the_anchors_that_links_name() {
+    fn anchors_are_derived_from_headings() {
         let found = anchors("# One `node`, step by step\n```\n# no heading\n```\n### What-if?");
         let expected = ["one-node-step-by-step", "what-if"].map(str::to_owned);
         assert_eq!(found, BTreeSet::from(expected));

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn sequences_never_lie_further_apart_than_allowed() {
+    fn sequence_spread_is_bounded() {
         let mut sessions = Sessions::default();
         sessions.opened(5);
         let first = sessions.take().unwrap();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_session_lives_until_its_requests_end() {
+    fn expired_session_is_retained_until_requests_finish() {
         let mut sessions = Sessions::default();
         sessions.opened(5);
         let slot = sessions.take().unwrap();

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_names_are_distinct_and_lead_back() {
+    fn numbers_and_names_are_unique_and_round_trip() {
         let numbers: BTreeSet<u16> = Code::ALL.iter().map(|code| code.number()).collect();
         let names: BTreeSet<&str> = Code::ALL.iter().map(|code| code.name()).collect();
         assert_eq!((numbers.len(), names.len()), (Code::ALL.len(), Code::ALL.len()));
@@ -301,7 +301,7 @@ mod tests {
 
     /// Released codes are stable: lines may be added to the expected file, but never changed.
     #[test]
-    fn numbers_are_kept_for_ever() {
+    fn released_codes_are_stable() {
         let lines: Vec<String> = Code::ALL
             .iter()
             .map(|code| format!("{} {} {}", code.number(), code.name(), code.http_status()))

@@ -82,14 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_code_is_read_as_unrecognised() {
+    fn unknown_code_parses_as_unrecognised() {
         let problem: Problem = serde_json::from_str(r#"{"status":499,"code":"from_the_future","detail":"x"}"#).unwrap();
         assert_eq!(problem.code, Code::Unrecognised);
         assert_eq!(problem.detail, "x");
     }
 
     #[test]
-    fn as_json() {
+    fn problem_serializes_as_json() {
         let problem = Problem::new(Code::RowNotFound, "table accounts has no row \"x\"");
         expect_test::expect![[r#"{"type":"/v1/errors/row_not_found","title":"The table has no such row","status":404,"detail":"table accounts has no row \"x\"","code":"row_not_found"}"#]]
         .assert_eq(&serde_json::to_string(&problem).unwrap());

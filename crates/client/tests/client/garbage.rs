@@ -40,7 +40,7 @@ async fn serve(good: &Fake) {
 }
 
 #[tokio::test]
-async fn in_place_of_the_first_answer() {
+async fn garbage_during_handshake_causes_failover() {
     let environment = environment();
     for bytes in garbage() {
         let (bad, good) = (Fake::start(&environment).await, Fake::start(&environment).await);
@@ -57,7 +57,7 @@ async fn in_place_of_the_first_answer() {
 }
 
 #[tokio::test]
-async fn in_place_of_a_reply() {
+async fn garbage_reply_causes_failover() {
     let environment = environment();
     for bytes in garbage() {
         let (bad, good) = (Fake::start(&environment).await, Fake::start(&environment).await);
@@ -75,7 +75,7 @@ async fn in_place_of_a_reply() {
 }
 
 #[tokio::test]
-async fn an_answer_of_another_kind_than_the_request() {
+async fn wrong_response_type_causes_failover() {
     let environment = environment();
     let (bad, good) = (Fake::start(&environment).await, Fake::start(&environment).await);
     let client = client_of(&environment, &[&bad, &good]);

@@ -19,7 +19,7 @@ fn status(code: Code) -> String {
 }
 
 #[tokio::test]
-async fn calls_are_what_the_api_says() {
+async fn requests_match_http_api() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -87,7 +87,7 @@ async fn calls_are_what_the_api_says() {
 }
 
 #[tokio::test]
-async fn another_address_answers_when_one_does_not() {
+async fn read_fails_over_to_next_address() {
     let environment = environment();
     let gone = deserted(&environment).await;
     let server = FakeHttp::start(&environment).await;
@@ -105,7 +105,7 @@ async fn another_address_answers_when_one_does_not() {
 }
 
 #[tokio::test]
-async fn an_attempt_that_the_deadline_cuts_short_does_not_hide_why_others_failed() {
+async fn deadline_does_not_hide_earlier_errors() {
     let environment = environment();
     let gone = deserted(&environment).await;
     let silent = FakeHttp::start(&environment).await;
@@ -116,7 +116,7 @@ async fn an_attempt_that_the_deadline_cuts_short_does_not_hide_why_others_failed
 }
 
 #[tokio::test]
-async fn a_leader_named_by_a_problem_is_asked() {
+async fn not_leader_problem_redirects_to_leader() {
     let environment = environment();
     let (follower, leader) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
     let admin = admin_of(&environment, &[&follower.address()]);
@@ -135,7 +135,7 @@ async fn a_leader_named_by_a_problem_is_asked() {
 }
 
 #[tokio::test]
-async fn a_plan_that_may_have_been_received_is_not_sent_again() {
+async fn possibly_received_plan_is_not_resent() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -150,7 +150,7 @@ async fn a_plan_that_may_have_been_received_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn what_is_not_sent_twice_is_not_sent_to_a_node_that_hangs() {
+async fn non_idempotent_request_avoids_hung_node() {
     let environment = environment();
     let (hanging, awake) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
     let admin = admin_of(&environment, &[&hanging.address(), &awake.address()]);
@@ -174,7 +174,7 @@ async fn what_is_not_sent_twice_is_not_sent_to_a_node_that_hangs() {
 }
 
 #[tokio::test]
-async fn every_other_status_is_a_problem() {
+async fn unexpected_status_becomes_problem() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -205,7 +205,7 @@ async fn every_other_status_is_a_problem() {
 }
 
 #[tokio::test]
-async fn a_followed_stream_goes_on_where_it_broke() {
+async fn followed_stream_resumes_after_disconnect() {
     let environment = environment();
     let (one, two) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
     let admin = admin_of(&environment, &[&one.address(), &two.address()]);
@@ -247,7 +247,7 @@ async fn a_followed_stream_goes_on_where_it_broke() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_not_followed_ends() {
+async fn unfollowed_stream_ends() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -274,7 +274,7 @@ const BATCH: &[u8] = b"\0\0\0\0\0\0\0\x05\0\0\0\x4e\0\0\0\0\x02\x66\x36\xb4\xfe\
     \x65\x6c\x6c\x6f\0\x0c\0\0\x02\x01\0\0\x0e\0\0\x04\0\x02\xff\0";
 
 #[tokio::test]
-async fn a_stream_that_breaks_within_a_batch_goes_on_elsewhere() {
+async fn stream_cut_mid_batch_resumes_on_another_node() {
     let environment = environment();
     let (one, two) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
     let admin = admin_of(&environment, &[&one.address(), &two.address()]);
@@ -315,7 +315,7 @@ async fn a_stream_that_breaks_within_a_batch_goes_on_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_read_from_its_start_begins_with_whatever_is_there() {
+async fn read_from_start_accepts_any_first_offset() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -341,7 +341,7 @@ async fn a_stream_that_is_read_from_its_start_begins_with_whatever_is_there() {
 }
 
 #[tokio::test]
-async fn a_change_is_watched_to_its_end_across_nodes() {
+async fn change_watch_survives_reconnects() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -385,7 +385,7 @@ async fn a_change_is_watched_to_its_end_across_nodes() {
 }
 
 #[tokio::test]
-async fn a_change_that_was_never_there_is_not_waited_for() {
+async fn watching_unknown_change_fails() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
@@ -403,7 +403,7 @@ async fn a_change_that_was_never_there_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn an_answer_past_its_bytes_is_not_read_to_its_end() {
+async fn oversized_response_is_rejected() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     let http = admin_of(&environment, &[&server.address()]).http().clone();
@@ -429,7 +429,7 @@ async fn an_answer_past_its_bytes_is_not_read_to_its_end() {
 }
 
 #[tokio::test]
-async fn a_line_past_its_bytes_ends_the_answer() {
+async fn oversized_line_is_rejected() {
     let environment = environment();
     let server = FakeHttp::start(&environment).await;
     for (bytes, fits) in [(LINE_BYTES_MAX, true), (LINE_BYTES_MAX + (4 << 20), false)] {

@@ -10,7 +10,7 @@ use environment::real::environment;
 use crate::fake::{Fake, client_of, client_with, deserted, play, within};
 
 #[tokio::test]
-async fn goes_where_not_leader_points() {
+async fn follows_not_leader_redirect() {
     let environment = environment();
     let (follower, leader) = (Fake::start(&environment).await, Fake::start(&environment).await);
     let client = client_of(&environment, &[&follower]);
@@ -42,7 +42,7 @@ async fn goes_where_not_leader_points() {
 }
 
 #[tokio::test]
-async fn goes_where_the_first_frame_points_before_anything_is_sent() {
+async fn follows_handshake_leader_hint_before_sending() {
     let environment = environment();
     let (mut follower, leader) = (Fake::start(&environment).await, Fake::start(&environment).await);
     follower.hello.leader_http = Some(leader.address());
@@ -60,7 +60,7 @@ async fn goes_where_the_first_frame_points_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn a_cut_connection_is_repeated_elsewhere_with_the_same_claim() {
+async fn disconnect_retries_with_same_idempotency_key() {
     let environment = environment();
     let (mut first, second) = (Fake::start(&environment).await, Fake::start(&environment).await);
     // The client discovers the second address through the handshake.
@@ -85,7 +85,7 @@ async fn a_cut_connection_is_repeated_elsewhere_with_the_same_claim() {
 }
 
 #[tokio::test]
-async fn a_leader_that_steps_down_may_still_answer_what_it_owes() {
+async fn former_leader_can_complete_pending_requests() {
     let environment = environment();
     let (old, new) = (Fake::start(&environment).await, Fake::start(&environment).await);
     let client = client_of(&environment, &[&old]);
@@ -111,7 +111,7 @@ async fn a_leader_that_steps_down_may_still_answer_what_it_owes() {
 }
 
 #[tokio::test]
-async fn an_overloaded_leader_is_asked_again_after_a_pause() {
+async fn overloaded_leader_is_retried_after_delay() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -128,7 +128,7 @@ async fn an_overloaded_leader_is_asked_again_after_a_pause() {
 }
 
 #[tokio::test]
-async fn a_hint_to_where_nobody_answers_is_not_followed_in_a_circle() {
+async fn unreachable_leader_hint_does_not_loop() {
     let environment = environment();
     let (follower, leader) = (Fake::start(&environment).await, Fake::start(&environment).await);
     let gone = deserted(&environment).await;
@@ -149,7 +149,7 @@ async fn a_hint_to_where_nobody_answers_is_not_followed_in_a_circle() {
 }
 
 #[tokio::test]
-async fn a_silent_leader_is_left() {
+async fn unresponsive_leader_causes_failover() {
     let environment = environment();
     let (silent, awake) = (Fake::start(&environment).await, Fake::start(&environment).await);
     let client = client_of(&environment, &[&silent, &awake]);
@@ -169,7 +169,7 @@ async fn a_silent_leader_is_left() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_is_not_used() {
+async fn node_of_other_cluster_is_rejected() {
     let environment = environment();
     let (ours, mut theirs) = (Fake::start(&environment).await, Fake::start(&environment).await);
     theirs.hello.cluster = 78;
@@ -221,7 +221,7 @@ async fn options_are_checked() {
 }
 
 #[tokio::test]
-async fn nodes_that_point_at_each_other_are_not_followed_for_ever() {
+async fn redirect_cycle_is_bounded() {
     let environment = environment();
     let (mut one, mut two) = (Fake::start(&environment).await, Fake::start(&environment).await);
     one.hello.leader_http = Some(two.address());

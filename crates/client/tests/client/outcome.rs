@@ -10,7 +10,7 @@ use environment::real::environment;
 use crate::fake::{Fake, client_of, client_with, deserted, play, within};
 
 #[tokio::test]
-async fn unknown_when_it_was_sent_and_never_answered() {
+async fn unanswered_command_has_unknown_outcome() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_with(&environment, &[&leader], Duration::from_millis(400));
@@ -33,7 +33,7 @@ async fn unknown_when_it_was_sent_and_never_answered() {
 }
 
 #[tokio::test]
-async fn unknown_when_the_connection_was_cut_and_nobody_answers_since() {
+async fn disconnect_without_recovery_has_unknown_outcome() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_with(&environment, &[&leader], Duration::from_millis(400));
@@ -48,7 +48,7 @@ async fn unknown_when_the_connection_was_cut_and_nobody_answers_since() {
 }
 
 #[tokio::test]
-async fn unknown_when_the_right_has_gone_since_an_attempt_without_an_answer() {
+async fn denied_retry_leaves_outcome_unknown() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -64,7 +64,7 @@ async fn unknown_when_the_right_has_gone_since_an_attempt_without_an_answer() {
 }
 
 #[tokio::test]
-async fn unavailable_when_nothing_was_ever_sent() {
+async fn unsent_command_returns_unavailable() {
     let environment = environment();
     let gone = deserted(&environment).await;
     let options = Options::new([gone]).deadline(Duration::from_millis(300));
@@ -75,7 +75,7 @@ async fn unavailable_when_nothing_was_ever_sent() {
 }
 
 #[tokio::test]
-async fn unavailable_when_every_attempt_was_turned_away() {
+async fn rejected_attempts_return_unavailable() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_with(&environment, &[&leader], Duration::from_millis(300));
@@ -100,7 +100,7 @@ async fn unavailable_when_every_attempt_was_turned_away() {
 }
 
 #[tokio::test]
-async fn a_server_that_does_not_know_is_asked_again_with_the_same_claim() {
+async fn unknown_outcome_retries_with_same_idempotency_key() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -161,7 +161,7 @@ async fn refusals_are_replies_and_failures_are_problems() {
 }
 
 #[tokio::test]
-async fn what_no_cluster_takes_is_not_sent() {
+async fn oversized_command_is_not_sent() {
     let environment = environment();
     let gone = deserted(&environment).await;
     let client = Client::connect(environment.clone(), Options::new([gone])).unwrap();
@@ -173,7 +173,7 @@ async fn what_no_cluster_takes_is_not_sent() {
 }
 
 #[tokio::test]
-async fn no_session_to_be_had_is_told_to_those_who_wait() {
+async fn session_open_failure_reaches_waiting_callers() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);

@@ -25,7 +25,7 @@ async fn ada(client: &Client) -> Result<(u64, Option<bytes::Bytes>), Error> {
 }
 
 #[tokio::test]
-async fn a_read_needs_no_session_and_says_what_is_there() {
+async fn read_returns_row_without_session() {
     let environment = environment();
     let fake = Fake::start(&environment).await;
     let client = client_of(&environment, &[&fake]);
@@ -49,7 +49,7 @@ async fn a_read_needs_no_session_and_says_what_is_there() {
 }
 
 #[tokio::test]
-async fn a_read_is_asked_again_where_it_was_left_without_an_answer() {
+async fn unanswered_read_is_retried() {
     let environment = environment();
     let fake = Fake::start(&environment).await;
     let client = client_of(&environment, &[&fake]);
@@ -73,7 +73,7 @@ async fn a_read_is_asked_again_where_it_was_left_without_an_answer() {
 }
 
 #[tokio::test]
-async fn what_nobody_can_answer_is_a_problem() {
+async fn non_retryable_read_error_is_returned() {
     let environment = environment();
     let fake = Fake::start(&environment).await;
     let client = client_of(&environment, &[&fake]);

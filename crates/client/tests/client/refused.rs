@@ -44,7 +44,7 @@ impl AsyncRead for Refusal {
 
 /// The runtime is single-threaded, so the request is already queued when the connection first reads.
 #[tokio::test]
-async fn a_refusal_that_comes_while_the_request_waits_says_why_whatever_times_out_later() {
+async fn rejection_reason_survives_later_timeouts() {
     let environment = Environment {
         network: Arc::new(Refusing::default()),
         ..environment::real::environment()

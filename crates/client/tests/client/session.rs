@@ -12,7 +12,7 @@ use futures::future::{join, join_all};
 use crate::fake::{Fake, client_of, play, play_until, within};
 
 #[tokio::test]
-async fn answers_may_come_in_any_order() {
+async fn replies_may_arrive_in_any_order() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -55,7 +55,7 @@ async fn answers_may_come_in_any_order() {
 }
 
 #[tokio::test]
-async fn settled_is_the_lowest_sequence_without_an_answer() {
+async fn settled_is_lowest_unanswered_sequence() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -84,7 +84,7 @@ async fn settled_is_the_lowest_sequence_without_an_answer() {
 }
 
 #[tokio::test]
-async fn no_more_are_in_flight_than_allowed() {
+async fn in_flight_requests_are_limited() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let options = Options {
@@ -118,7 +118,7 @@ async fn no_more_are_in_flight_than_allowed() {
 }
 
 #[tokio::test]
-async fn no_more_bytes_are_in_flight_than_allowed() {
+async fn in_flight_bytes_are_limited() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -144,7 +144,7 @@ async fn no_more_bytes_are_in_flight_than_allowed() {
 }
 
 #[tokio::test]
-async fn a_claim_that_the_caller_keeps_is_sent_as_it_is_and_its_expiry_says_whether_there_is_doubt() {
+async fn caller_key_is_preserved_and_expiry_reports_doubt() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -175,7 +175,7 @@ async fn a_claim_that_the_caller_keeps_is_sent_as_it_is_and_its_expiry_says_whet
 }
 
 #[tokio::test]
-async fn one_stuck_request_does_not_let_the_sequences_drift_apart() {
+async fn stuck_request_bounds_sequence_spread() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -203,7 +203,7 @@ async fn one_stuck_request_does_not_let_the_sequences_drift_apart() {
 }
 
 #[tokio::test]
-async fn an_expired_session_is_renewed_when_the_request_was_surely_not_applied() {
+async fn expired_session_is_renewed_if_not_applied() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -232,7 +232,7 @@ async fn an_expired_session_is_renewed_when_the_request_was_surely_not_applied()
 }
 
 #[tokio::test]
-async fn an_expired_session_is_an_unknown_outcome_after_an_attempt_without_an_answer() {
+async fn expiry_after_lost_reply_is_unknown_outcome() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -266,7 +266,7 @@ async fn an_expired_session_is_an_unknown_outcome_after_an_attempt_without_an_an
 }
 
 #[tokio::test]
-async fn a_request_without_a_claim_is_not_sent_twice() {
+async fn request_without_idempotency_key_is_not_resent() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -295,7 +295,7 @@ async fn a_request_without_a_claim_is_not_sent_twice() {
 }
 
 #[tokio::test]
-async fn a_forwarded_claim_is_kept_and_its_expiry_handed_back() {
+async fn forward_preserves_key_and_returns_expiry() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -328,7 +328,7 @@ async fn a_forwarded_claim_is_kept_and_its_expiry_handed_back() {
 }
 
 #[tokio::test]
-async fn sessions_are_opened_for_others() {
+async fn open_session_returns_session_id() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);

@@ -35,7 +35,7 @@ fn sequences(received: &[(u64, Submit)]) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn each_has_an_outcome_of_its_own_in_the_order_of_the_commands() {
+async fn outcomes_are_returned_in_command_order() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -85,7 +85,7 @@ async fn each_has_an_outcome_of_its_own_in_the_order_of_the_commands() {
 }
 
 #[tokio::test]
-async fn after_a_cut_only_those_without_an_answer_are_sent_again_with_their_claims() {
+async fn disconnect_resends_only_unanswered_commands() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -112,7 +112,7 @@ async fn after_a_cut_only_those_without_an_answer_are_sent_again_with_their_clai
 }
 
 #[tokio::test]
-async fn the_deadline_leaves_what_was_answered_and_tells_the_sent_from_the_turned_away() {
+async fn deadline_reports_each_commands_outcome() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_with(&environment, &[&leader], Duration::from_millis(400));
@@ -144,7 +144,7 @@ async fn the_deadline_leaves_what_was_answered_and_tells_the_sent_from_the_turne
 }
 
 #[tokio::test]
-async fn an_expired_session_concerns_those_that_surely_were_not_applied() {
+async fn session_expiry_retries_unapplied_commands() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -168,7 +168,7 @@ async fn an_expired_session_concerns_those_that_surely_were_not_applied() {
 }
 
 #[tokio::test]
-async fn no_more_are_in_flight_than_allowed_and_the_places_come_back() {
+async fn in_flight_permits_are_limited_and_released() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     for in_flight_max in [3, limits::IN_FLIGHT_MAX] {
@@ -203,7 +203,7 @@ async fn no_more_are_in_flight_than_allowed_and_the_places_come_back() {
 }
 
 #[tokio::test]
-async fn what_no_cluster_takes_is_not_sent_and_the_others_are() {
+async fn oversized_commands_fail_individually() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
@@ -230,7 +230,7 @@ async fn what_no_cluster_takes_is_not_sent_and_the_others_are() {
 }
 
 #[tokio::test]
-async fn all_are_unavailable_when_nothing_was_ever_sent() {
+async fn unsent_batch_returns_unavailable() {
     let environment = environment();
     let gone = deserted(&environment).await;
     let options = Options {

@@ -92,7 +92,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn what_a_provider_has_signed_is_taken_until_it_expires() {
+async fn signed_token_is_accepted_until_expiry() {
     let (site, provider) = (Site::new(), Provider::new("one"));
     let keys = json!({"keys": [{"kty": "oct", "k": "c2VjcmV0"}, {"kty": "made-up"}, provider.jwk()]});
     let jwts = site.open(&keys.to_string()).unwrap();
@@ -108,7 +108,7 @@ async fn what_a_provider_has_signed_is_taken_until_it_expires() {
 }
 
 #[tokio::test]
-async fn what_is_for_others_or_of_others_is_refused() {
+async fn invalid_claims_and_signatures_are_rejected() {
     let (site, provider) = (Site::new(), Provider::new("one"));
     let jwts = site.open(&provider.jwk().to_string()).unwrap();
     let with = |change: &dyn Fn(&mut Value)| {
@@ -143,7 +143,7 @@ async fn what_is_for_others_or_of_others_is_refused() {
 }
 
 #[tokio::test]
-async fn keys_are_read_as_they_are_handed_out_and_again_when_they_change() {
+async fn key_files_are_parsed_and_reloaded() {
     let (site, first, second) = (Site::new(), Provider::new("one"), Provider::new("two"));
     let pem = first.key.public_key_pem();
     let ed = KeyPair::generate_for(&PKCS_ED25519).unwrap().public_key_pem();

@@ -110,7 +110,7 @@ async fn connect(
 }
 
 #[tokio::test]
-async fn both_sides_know_each_other_by_their_certificates() {
+async fn both_sides_authenticate_with_certificates() {
     let site = Site::new();
     site.node("a", 365);
     let groups = ["ops".to_owned(), "audit".to_owned()];
@@ -137,7 +137,7 @@ async fn both_sides_know_each_other_by_their_certificates() {
 }
 
 #[tokio::test]
-async fn whoever_does_not_belong_is_told_apart_with_the_cause() {
+async fn rejected_handshakes_report_the_cause() {
     let site = Site::new();
     site.node("a", 365);
     site.write("ada", site.authority().client("ada", &[], 10).unwrap());
@@ -193,7 +193,7 @@ async fn whoever_does_not_belong_is_told_apart_with_the_cause() {
 }
 
 #[tokio::test]
-async fn a_certificate_is_replaced_while_everything_serves() {
+async fn certificate_is_replaced_without_restart() {
     let site = Site::new();
     site.node("a", 10);
     let (a, client) = (site.open("a"), site.anonymous());
@@ -209,7 +209,7 @@ async fn a_certificate_is_replaced_while_everything_serves() {
 }
 
 #[tokio::test]
-async fn files_are_taken_as_people_have_them() {
+async fn common_file_formats_are_accepted() {
     let site = Site::new();
     site.node("a", 365);
     let (certificate, key) = (site.path("a.crt"), site.path("a.key"));
@@ -247,7 +247,7 @@ async fn files_are_taken_as_people_have_them() {
 }
 
 #[test]
-fn only_an_authority_issues_certificates() {
+fn only_a_ca_can_issue_certificates() {
     let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, made: &Made| {
         let path = |end: &str| -> PathBuf { Path::join(directory.path(), format!("{name}.{end}")) };
@@ -271,7 +271,7 @@ fn only_an_authority_issues_certificates() {
 }
 
 #[tokio::test]
-async fn an_open_connection_is_good_for_as_long_as_its_authority() {
+async fn distrusting_ca_invalidates_open_connections() {
     let site = Site::new();
     site.node("a", 365);
     site.write("ada", site.authority().client("ada", &[], 90).unwrap());
@@ -295,7 +295,7 @@ async fn an_open_connection_is_good_for_as_long_as_its_authority() {
 }
 
 #[tokio::test]
-async fn a_node_is_not_heard_any_more_once_its_authority_is_distrusted() {
+async fn distrusting_ca_disconnects_peers() {
     let (site, next) = (Site::new(), Site::new());
     site.node("a", 365);
     let keeper = site.open("a");
@@ -323,7 +323,7 @@ async fn a_node_is_not_heard_any_more_once_its_authority_is_distrusted() {
 }
 
 #[tokio::test]
-async fn a_node_whose_new_certificate_is_no_nodes_holds_up_a_change() {
+async fn non_node_certificate_blocks_tls_change() {
     let site = Site::new();
     site.node("a", 365);
     let a = site.open("a");

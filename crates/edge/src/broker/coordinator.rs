@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_count_from_when_a_coordinator_first_sees_a_group() {
+    fn timeouts_start_when_coordinator_first_sees_group() {
         let evict = Some(GroupStep::Evict {
             members: vec!["a".into()],
         });

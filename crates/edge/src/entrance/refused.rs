@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_principal_has_so_many_refusals_in_the_log_an_hour() {
+    fn logged_denials_are_limited_per_hour() {
         let refused = Refused::default();
         let logged = |name, at| (0..100).filter(|_| refused.may_be_logged(name, Moment(at))).count() as u32;
         let found = [
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_refused_is_counted_and_the_list_stays_bounded() {
+    fn rejections_are_counted_and_bounded() {
         let refused = Refused::default();
         let note = |from: usize, now: u64| {
             let asker = super::super::nobody(format!("10.0.{}.{}:99", from / 256, from % 256));

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_waits_for_whoever_asks_without_end() {
+    async fn rate_limit_is_per_principal() {
         let shares = Shares::new(environment::real::environment());
         let set = catalog(Setting::PrincipalRequests, 100);
         let ask = |name: &str, requests| shares.ask(&guest(name), (requests, 0), &set).now_or_never();
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_and_bytes_are_given_back() {
+    async fn dropping_permits_releases_quota() {
         let shares = Shares::new(environment::real::environment());
         let set = catalog(Setting::PrincipalConnections, 2);
         let first = shares.connect(&guest("ada"), &set).unwrap();
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn accounts_of_those_who_are_gone_are_forgotten() {
+    async fn idle_accounts_are_evicted() {
         let shares = Shares::new(environment::real::environment());
         let set = catalog(Setting::PrincipalConnections, 1);
         for number in 0..=ACCOUNTS_KEPT_MAX {

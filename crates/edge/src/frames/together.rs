@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_go_together_up_to_so_many_and_so_many_bytes() {
+    fn batches_are_limited_by_count_and_size() {
         let most = TOGETHER_COMMANDS_MAX;
         assert_eq!(given((0..most).map(|_| submit(true, 0))), [most]);
         assert_eq!(given((0..=most).map(|_| submit(true, 0))), [most, 1]);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_caller_counts_towards_the_bytes_of_every_batch() {
+    fn caller_counts_towards_batch_size() {
         let mut together = Together::of(Some(Arc::new(Caller::named("ada"))));
         let half = || submit(true, TOGETHER_BYTES_MAX / 2 - 66);
         let given = (0..4).flat_map(|correlation| together.add(correlation, half()));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn only_commands_of_one_kind_go_together_and_nothing_overtakes_them() {
+    fn batches_are_homogeneous_and_ordered() {
         let mixed = [true, true, false, false, true].map(|claimed| submit(claimed, 0));
         assert_eq!(given(mixed), [2, 2, 1]);
         let mut together = Together::default();
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_too_large_is_told_apart_and_holds_up_no_other() {
+    fn oversized_command_does_not_split_batch() {
         let mut together = Together::default();
         assert_eq!(together.add(1, submit(true, 0)).count(), 0);
         let given: Vec<Asked> = together.add(2, submit(true, COMMAND_BYTES_MAX + 1)).collect();

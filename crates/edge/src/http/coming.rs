@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_serving_cluster_says_holds_and_indexes_of_the_other_stay() {
+    fn merge_prefers_serving_rules_and_keeps_indexes() {
         let index = |name: &str, field: &str| IndexSpec {
             name: name.into(),
             fields: vec![field.into()],

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_goes_on_right_behind_its_last_key() {
+    fn next_page_starts_after_last_key() {
         for last in [&b"a"[..], b"\xff\x00", b"", "ü".as_bytes(), &[7; KEY_BYTES_MAX]] {
             let forward = behind(&at(last, false), range(b"", None), false).unwrap();
             assert_eq!(forward.start, [last, &[0]].concat());
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cursor_of_the_scan_is_refused() {
+    fn invalid_cursor_is_rejected() {
         let all = || range(b"b", Some(b"d"));
         assert!(behind(&at(b"b", false), all(), false).is_ok());
         let long = at(&[7; KEY_BYTES_MAX + 1], false);

@@ -15,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_those_of_the_standard() {
+    fn dates_match_rfc_9110() {
         for (seconds, date) in [
             (0, "Thu, 01 Jan 1970 00:00:00 GMT"),
             (784_111_777, "Sun, 06 Nov 1994 08:49:37 GMT"),

@@ -669,7 +669,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_named_with_their_quotes() {
+    fn entity_tags_require_quotes() {
         let named = |value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::IF_MATCH, HeaderValue::from_static(value));

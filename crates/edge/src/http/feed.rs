@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_form_is_the_one_that_weighs_most() {
+    fn format_with_highest_weight_is_chosen() {
         const BATCHES: &str = "application/vnd.seachange.record-batches";
         let check = |accept: &str, expected: &str| {
             let mut headers = HeaderMap::new();

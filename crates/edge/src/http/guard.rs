@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn over_loopback_only_known_names_are_answered() {
+    fn loopback_requires_known_host_name() {
         let host = |host: &str| check(Method::GET, &format!("host: {host}"));
         for known in [
             "127.0.0.1:7070",
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_sites_page_asks_for_is_refused() {
+    fn cross_site_requests_are_rejected() {
         let node = "host: 127.0.0.1:7070";
         let refused = [
             "origin: http://127.0.0.1:8000",
@@ -275,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn a_link_leads_to_the_nodes_page_and_a_form_does_not() {
+    fn cross_site_navigation_allows_only_get() {
         let link = "host: localhost:7070\nsec-fetch-site: cross-site\nsec-fetch-mode: navigate";
         assert_eq!(check(Method::GET, link), None);
         assert_eq!(check(Method::POST, link), Some("foreign_site"));
     }
 
     #[test]
-    fn browsers_send_no_forms_and_programs_may() {
+    fn form_types_are_rejected_only_from_browsers() {
         for kind in [
             "text/plain;charset=UTF-8",
             "Application/X-WWW-Form-Urlencoded",

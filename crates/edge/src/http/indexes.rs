@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_json_and_all_else_is_text() {
+    fn non_json_values_become_strings() {
         let given = |text: &str| Some(text.to_owned());
         let parameters = IndexRowsParameters {
             equals: given(r#"["Ada", 1.50]"#),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_goes_on_behind_its_row_and_stays_within_what_is_wanted() {
+    fn cursor_resumes_after_row_within_filter() {
         // An index key: a two-byte length, the encoded string "Ada", and the row's key.
         let place = b"\0\x06\x07Ada\0\x01k";
         let ask = |equals: &str, reverse: bool| {

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_leave_a_table_leave_the_rest_in_it() {
+    fn field_move_retains_remaining_fields() {
         let split =
             manifest("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\nfields = [\"properties\", \"/a~1b/0\"]");
         let moves = read(&split).unwrap();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_says_two_things_is_refused() {
+    fn conflicting_move_options_are_rejected() {
         for both in [
             "fields = [\"a\"]\ndocument = \".\"",
             "document = \".\"\nquery = \"a\"",

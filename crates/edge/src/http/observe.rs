@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_are_taken_from_a_path() {
+    fn invalid_names_in_path_are_dropped() {
         let names = |path| names_of(path);
         let owned = |a: &str, b: &str| (a.to_owned(), b.to_owned());
         assert_eq!(names("/v1/apps/ledger/commands/transfer"), owned("ledger", "transfer"));

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_comes_back_and_nothing_else_is_one() {
+    fn position_round_trips_and_rejects_invalid_input() {
         let feed = |at| Place::Feed { since: Index(5), at };
         let next = Offset(3);
         for place in [

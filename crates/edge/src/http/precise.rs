@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_parameters_and_streams_are_described_as_clients_need_them() {
+    fn numbers_parameters_and_streams_are_adjusted() {
         let mut document = json!({
             "parameters": [{"name": "id", "schema": {"type": ["integer", "null"], "format": "u-int64"}}],
             "requestBody": {"content": {"application/x-ndjson": {"schema": {"$ref": "#/a"}, "example": "{}\n"}}},

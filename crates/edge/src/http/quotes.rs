@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_that_did_not_come_through_is_counted_and_not_quoted() {
+    fn unconverted_row_is_redacted() {
         let first = Some(Unconverted {
             key: "ada".into(),
             why: "a secret".into(),

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_document_has_every_route_and_no_other() {
+    fn openapi_document_matches_route_table() {
         let routed: BTreeSet<(String, String)> = TABLE
             .iter()
             .map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned()))
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_kept_for_what_is_answered_at_once() {
+    fn operator_paths_exclude_long_running_routes() {
         for path in [
             "/healthz",
             "/readyz",
@@ -270,7 +270,7 @@ mod tests {
     /// Compares the table with the paths in the router's `Debug` output, which would include a route that was added
     /// outside the table.
     #[test]
-    fn nothing_is_routed_beside_the_table() {
+    fn all_routes_come_from_table() {
         let shown = format!("{:?}", stateless());
         let (_, paths) = shown.split_once("paths: {").expect("axum shows its paths");
         let quoted = paths.split('"').skip(1).step_by(2);

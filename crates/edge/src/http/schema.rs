@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_only_for_people_constrains_nothing_and_a_field_of_that_name_does() {
+    fn ignores_annotations_but_not_same_named_properties() {
         let plain = json!({"type": "object", "required": ["title"], "properties": {"title": {"type": "string"}}});
         let same = json!({
             "properties": {"title": {"type": "string", "description": "of the book", "examples": [1]}},
@@ -137,7 +137,7 @@ mod tests {
     /// The digest of this string is stored in logs. If the string changed, an unchanged schema would be treated as a
     /// different one.
     #[test]
-    fn the_text_is_pinned() {
+    fn canonical_string_is_stable() {
         let schema = json!({"type": ["object"], "title": "x", "properties": {"b": {"const": 1.5}, "a": {"not": true}}});
         let text = r#"{"properties":{"a":{"not":true,},"b":{"const":1.5,},},"type":["object",],}"#;
         assert_eq!(constraints(&schema), text);

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_documents_and_events_are_data_and_versions_are_not() {
+    fn reads_data_matches_only_client_data() {
         for path in [
             "/v1/apps/ledger/tables/accounts/rows/a",
             "/v1/collections/books/documents",

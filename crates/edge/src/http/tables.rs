@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scan_has_the_keys_that_fit_all_that_it_names() {
+    fn scan_range_intersects_prefix_and_bounds() {
         let check = |query: &str, start: &str, end: Option<&str>| {
             let range = range(&format!("/rows?{query}").parse().unwrap());
             let end = end.map(|end| Bytes::copy_from_slice(end.as_bytes()));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_ends_where_its_last_byte_counts_on() {
+    fn after_prefix_increments_last_byte() {
         assert_eq!(after_prefix(b"ab"), Some(Bytes::from_static(b"ac")));
         assert_eq!(after_prefix(b"a\xff\xff"), Some(Bytes::from_static(b"b")));
         assert_eq!(after_prefix(b"\xff"), None);

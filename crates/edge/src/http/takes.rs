@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_names_only_parameters_of_its_path() {
+    fn permissions_name_only_own_path_parameters() {
         for (_, path, takes) in TABLE {
             assert_ne!(*takes, Takes::Step, "{path}");
             let shown = format!("{takes:?}");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn each_path_takes_the_right_to_what_it_shows_or_does() {
+    fn paths_require_expected_permissions() {
         for (path, right) in [
             ("/", "nothing"),
             ("/healthz", "nothing"),

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_is_known_for_as_long_as_one_of_it_is_connected() {
+    fn release_is_tracked_while_connected() {
         let clients = Clients::default();
         let (first, second) = (clients.hold("0.1.0"), clients.hold("0.1.0"));
         let third = clients.hold("0.2.0");

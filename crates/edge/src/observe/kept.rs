@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slowest_are_kept_and_the_bar_rises_with_them() {
+    fn slowest_traces_raise_the_threshold() {
         let kept = Kept::default();
         let now = Moment(Duration::from_secs(1));
         for total in 1..=TRACES_SLOWEST_MAX as u64 {
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_is_no_longer_among_the_slowest() {
+    fn slow_traces_expire() {
         let kept = Kept::default();
         let then = Moment(Duration::from_secs(1));
         kept.keep(trace(1000), true, then);

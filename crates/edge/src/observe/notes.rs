@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_at_the_leader_passes_every_stage_but_those_of_waiting_for_one() {
+    fn leader_command_has_no_routing_waits() {
         let notes = Notes::new(at(1000), None, false);
         notes.submitted(at(1100));
         let noted = notes.noted();
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_from_before_has_no_stages_of_its_entry() {
+    fn retry_omits_entry_stages() {
         let notes = Notes::new(at(5000), None, false);
         notes.submitted(at(5100));
         let noted = notes.noted();
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leaders_part_stands_within_the_time_that_its_answer_took() {
+    fn leader_stages_fit_in_forwarding_interval() {
         let notes = Notes::new(at(0), None, false);
         notes.submitted(at(10));
         notes.waited(StageName::Held, at(20), at(120));

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_may_take_only_a_part() {
+    fn partial_success_is_parsed() {
         let check = |answer: &str, expected: Option<(u64, &str)>| {
             let expected = expected.map(|(count, why)| (count, why.to_owned()));
             assert_eq!(refused(answer.as_bytes()), expected, "{answer}");

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_is_read_and_continued() {
+    fn parent_is_parsed_and_continued() {
         let text = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let parent = Parent::parse(text).unwrap();
         assert_eq!(parent.span, 0x00f0_67aa_0ba9_02b7);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_parent_begins_a_new_trace() {
+    fn invalid_parent_starts_new_trace() {
         for text in [
             "",
             "00",

@@ -48,7 +48,7 @@ fn lag(served: &Served) {
 }
 
 #[tokio::test]
-async fn a_node_that_catches_up_for_a_read_goes_by_the_rights_that_it_finds() {
+async fn read_uses_permissions_after_catching_up() {
     let (served, row) = (readable(8).await, "/v1/apps/ledger/tables/accounts/rows/ada");
     assert_eq!(served.browser.get(row).await.status, 200);
     lag(&served);
@@ -113,7 +113,7 @@ async fn refusal(served: &Served, token: &TokenText, is_framed: bool) -> Option<
 }
 
 #[tokio::test]
-async fn a_node_that_lags_catches_up_before_it_refuses_a_token_or_a_right() {
+async fn lagging_node_catches_up_before_denying() {
     let token = TokenText::make(1, &*environment::real::environment().chance);
     for (is_framed, knows_the_token) in [(false, false), (false, true), (true, false), (true, true)] {
         let served = readable(8).await;
@@ -139,7 +139,7 @@ async fn a_node_that_lags_catches_up_before_it_refuses_a_token_or_a_right() {
 }
 
 #[tokio::test]
-async fn a_token_that_is_revoked_while_its_read_waits_is_no_lack_of_a_right() {
+async fn token_revoked_during_read_is_unauthenticated() {
     let token = TokenText::make(1, &*environment::real::environment().chance);
     let served = readable(8).await;
     served.fake.change_with(|state| {
@@ -150,7 +150,7 @@ async fn a_token_that_is_revoked_while_its_read_waits_is_no_lack_of_a_right() {
 }
 
 #[tokio::test]
-async fn only_so_many_refusals_of_a_principal_reach_the_log() {
+async fn logged_denials_are_limited_per_principal() {
     let served = readable(64).await;
     let mut last = 0;
     for _ in 0..=REFUSALS_LOGGED_MAX {
@@ -163,7 +163,7 @@ async fn only_so_many_refusals_of_a_principal_reach_the_log() {
 }
 
 #[tokio::test]
-async fn connections_that_do_not_sign_in_take_a_quarter_of_the_places_at_most() {
+async fn unauthenticated_connections_use_quarter_of_slots() {
     let served = readable(2 * UNSIGNED_SHARE).await;
     let mut signed_in = Vec::new();
     for _ in 0..4 {

@@ -51,7 +51,7 @@ fn expect(answers: &[(&str, &str)]) -> Vec<(u64, String, String)> {
 }
 
 #[tokio::test]
-async fn each_command_has_an_outcome_of_its_own_in_order() {
+async fn batch_returns_ordered_outcome_per_command() {
     let served = serve(Fake::leading()).await;
     let body = lines(&["transfer", "refuse", "trap", "nothing", "transfer", "expired"]);
     let answer = send(&served, &[], &body).await;
@@ -78,7 +78,7 @@ async fn each_command_has_an_outcome_of_its_own_in_order() {
 }
 
 #[tokio::test]
-async fn the_nth_command_has_the_nth_sequence() {
+async fn commands_get_consecutive_sequence_numbers() {
     let served = serve(Fake::leading()).await;
     let body =
         "{\"command\":\"transfer\",\"version\":3,\"payload\":{}}\r\n{\"payload\":[1, 2],\"command\":\"transfer\"}";
@@ -91,7 +91,7 @@ async fn the_nth_command_has_the_nth_sequence() {
 }
 
 #[tokio::test]
-async fn answers_come_as_they_are_known_and_all_commands_are_under_way_at_once() {
+async fn batch_runs_concurrently_and_streams_results() {
     let served = serve(Fake::leading()).await;
     let body = lines(&["transfer", "wait", "transfer"]);
     let mut open = served.browser.open("POST", BATCH, &[LINES], body.as_bytes()).await;
@@ -104,7 +104,7 @@ async fn answers_come_as_they_are_known_and_all_commands_are_under_way_at_once()
 }
 
 #[tokio::test]
-async fn a_line_that_cannot_be_read_refuses_the_batch_before_anything_is_done() {
+async fn malformed_line_rejects_whole_batch() {
     let served = serve(Fake::leading()).await;
     let good = "{\"command\":\"transfer\",\"payload\":{}}";
     for (body, says) in [
@@ -151,7 +151,7 @@ async fn a_line_that_cannot_be_read_refuses_the_batch_before_anything_is_done() 
 }
 
 #[tokio::test]
-async fn a_batch_has_limits() {
+async fn oversized_batch_is_rejected() {
     let served = serve(Fake::leading()).await;
     let answer = send(&served, &[], &lines(&["transfer"; BATCH_COMMANDS_MAX])).await;
     let outcomes = outcomes(&answer);
@@ -168,7 +168,7 @@ async fn a_batch_has_limits() {
 }
 
 #[tokio::test]
-async fn bodies_of_another_kind_are_refused_where_they_cannot_be_meant() {
+async fn unsupported_content_type_is_rejected() {
     let served = serve(Fake::leading()).await;
     let body = lines(&["transfer"]);
     let call = async |target: &str, kind: &str| {
@@ -221,7 +221,7 @@ async fn bodies_of_another_kind_are_refused_where_they_cannot_be_meant() {
 }
 
 #[tokio::test]
-async fn at_a_follower_the_batch_goes_to_the_leader() {
+async fn follower_forwards_batch_to_leader() {
     let (follower, leader) = pair().await;
     let body = lines(&["transfer", "trap", "transfer"]);
     let answer = send(&follower, &[SESSION, ("Seachange-Sequence", "3")], &body).await;
@@ -243,7 +243,7 @@ async fn at_a_follower_the_batch_goes_to_the_leader() {
 }
 
 #[tokio::test]
-async fn what_the_leader_answers_is_passed_on_at_once() {
+async fn follower_streams_leader_results_immediately() {
     let (follower, leader) = pair().await;
     let body = lines(&["transfer", "wait"]);
     let mut open = follower.browser.open("POST", BATCH, &[LINES], body.as_bytes()).await;
@@ -253,7 +253,7 @@ async fn what_the_leader_answers_is_passed_on_at_once() {
 }
 
 #[tokio::test]
-async fn without_a_leader_a_batch_is_held_and_then_refused_as_a_whole() {
+async fn leaderless_batch_is_held_then_rejected() {
     let served = serve(Fake::following(None)).await;
     let answer = send(&served, &[], &lines(&["transfer", "transfer"])).await;
     assert_eq!(answer.problem(), (503, "no_leader".into()));
@@ -270,7 +270,7 @@ async fn without_a_leader_a_batch_is_held_and_then_refused_as_a_whole() {
 }
 
 #[tokio::test]
-async fn what_was_surely_not_done_is_tried_again_from_there_on() {
+async fn batch_resumes_at_first_unexecuted_command() {
     let served = serve_with(Fake::leading(), patient()).await;
     // Leadership is lost after the first command, and regained before the next attempt.
     served.fake.state.lock().submits.extend([
@@ -301,7 +301,7 @@ async fn what_was_surely_not_done_is_tried_again_from_there_on() {
 }
 
 #[tokio::test]
-async fn what_is_in_doubt_is_tried_again_only_under_a_session() {
+async fn unknown_outcome_is_retried_only_with_session() {
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     let script = || [lost(), lost(), Err(SubmitError::NotLeader { leader: None })];
     let body = lines(&["transfer", "transfer", "transfer"]);
@@ -336,7 +336,7 @@ async fn what_is_in_doubt_is_tried_again_only_under_a_session() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_full_takes_the_first_of_a_batch_and_no_more() {
+async fn overloaded_node_accepts_only_batch_prefix() {
     let served = serve(Fake::leading()).await;
     let full = || Err(SubmitError::Overloaded("full".into()));
     let reply = machine::Reply {
@@ -356,7 +356,7 @@ async fn a_node_that_is_full_takes_the_first_of_a_batch_and_no_more() {
 }
 
 #[tokio::test]
-async fn a_leader_that_dies_leaves_what_it_did_not_answer_unknown_or_asked_for_again() {
+async fn leader_failure_retries_or_reports_unknown() {
     for (headers, second) in [
         (&[][..], "unknown"),
         (&[SESSION, ("Seachange-Sequence", "1")], "applied"),
@@ -377,7 +377,7 @@ async fn a_leader_that_dies_leaves_what_it_did_not_answer_unknown_or_asked_for_a
 }
 
 #[tokio::test]
-async fn nodes_that_contradict_each_other_do_not_send_a_batch_to_and_fro() {
+async fn conflicting_leader_views_do_not_loop_batch() {
     let one = serve(Fake::following(Some(OTHER))).await;
     let two = serve(Fake::following(Some(OTHER))).await;
     for (fake, other) in [(&one.fake, &two), (&two.fake, &one)] {

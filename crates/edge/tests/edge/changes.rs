@@ -16,7 +16,7 @@ fn plan(code: Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_plan_goes_into_the_log_and_is_shown() {
+async fn plan_is_logged_and_listed() {
     let served = serve(Fake::leading()).await;
     let digest = Digest::of(b"module");
     let answer = served
@@ -68,7 +68,7 @@ async fn a_plan_goes_into_the_log_and_is_shown() {
 }
 
 #[tokio::test]
-async fn changes_of_every_kind_are_listed_for_those_who_ask() {
+async fn all_endpoint_lists_every_change_kind() {
     let raise = Change {
         stage: Stage::Finalized,
         subject: Subject::Level(Raise {
@@ -104,7 +104,7 @@ async fn changes_of_every_kind_are_listed_for_those_who_ask() {
 }
 
 #[tokio::test]
-async fn a_dry_run_says_what_a_plan_would_come_to_and_writes_nothing() {
+async fn dry_run_reports_checks_without_writing() {
     let served = serve(Fake::leading()).await;
     let digest = Digest::of(b"module");
     let plan = plan(json!({"module": digest.to_string()}));
@@ -158,7 +158,7 @@ async fn a_dry_run_says_what_a_plan_would_come_to_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_plan_with_a_program_that_no_node_can_compile_is_not_written() {
+async fn plan_with_uncompilable_program_is_rejected() {
     let compiled = |error: Option<Miscast>| {
         move |_: &Catalog, contract: &Contract| {
             let tried = || error.clone().map_or(Ok(()), Err);
@@ -199,7 +199,7 @@ async fn a_plan_with_a_program_that_no_node_can_compile_is_not_written() {
 }
 
 #[tokio::test]
-async fn a_plan_says_what_it_does_by_itself() {
+async fn plan_options_map_to_safeguards() {
     let served = serve(Fake::leading()).await;
     let safeguards = |confirm_within_ms, revert_on_trap| Safeguards {
         confirm_within_ms,
@@ -250,7 +250,7 @@ async fn a_plan_says_what_it_does_by_itself() {
 }
 
 #[tokio::test]
-async fn a_record_says_what_a_change_does_and_did_by_itself() {
+async fn change_record_shows_safeguards_and_revert() {
     let served = serve(Fake::leading()).await;
     let guarded = Guarded {
         safeguards: Safeguards {
@@ -297,7 +297,7 @@ async fn a_record_says_what_a_change_does_and_did_by_itself() {
 }
 
 #[tokio::test]
-async fn a_plan_that_cannot_hold_does_not_reach_the_log() {
+async fn invalid_plan_is_rejected_before_logging() {
     let served = serve(Fake::leading()).await;
     for (body, status, code) in [
         ("{".to_owned(), 400, "malformed"),
@@ -369,7 +369,7 @@ async fn steps_are_proposed_with_their_reason() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_just_started_says_nothing_of_changes_before_it_knows_what_was_decided() {
+async fn new_node_catches_up_before_showing_catalog() {
     for path in [
         "/v1/changes/9",
         "/v1/changes/9/watch",
@@ -391,7 +391,7 @@ async fn a_node_that_has_just_started_says_nothing_of_changes_before_it_knows_wh
 }
 
 #[tokio::test]
-async fn a_watcher_sees_each_change_until_the_last() {
+async fn watch_streams_updates_until_change_ends() {
     let served = serve(Fake::leading()).await;
     served
         .fake

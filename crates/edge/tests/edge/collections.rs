@@ -9,7 +9,7 @@ use crate::fake::Fake;
 use crate::{limits, serve_with};
 
 #[tokio::test]
-async fn a_cluster_that_is_only_beginning_is_waited_for() {
+async fn initializing_cluster_returns_503() {
     let fake = Fake::leading();
     fake.change_with(|state| state.catalog.cluster.level = Level(0));
     let manifest =

@@ -12,7 +12,7 @@ use crate::serve;
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
 
 #[tokio::test]
-async fn a_command_is_answered_with_index_outcome_and_reply() {
+async fn response_has_index_outcome_and_reply() {
     let served = serve(Fake::leading()).await;
     let answer = served
         .browser
@@ -47,7 +47,7 @@ async fn a_command_is_answered_with_index_outcome_and_reply() {
 }
 
 #[tokio::test]
-async fn a_body_may_come_packed_with_gzip() {
+async fn gzip_body_is_accepted() {
     let served = serve(Fake::leading()).await;
     let packed = flate(b"{\"amount\":5}");
     for headers in [&[("Content-Encoding", "gzip")][..], &[]] {
@@ -77,7 +77,7 @@ fn flate(plain: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_session_travels_in_headers() {
+async fn session_is_read_from_headers() {
     let served = serve(Fake::leading()).await;
     let answer = served.browser.post("/v1/sessions", "").await;
     assert_eq!(answer.json(), json!({"session": 11}));
@@ -114,7 +114,7 @@ async fn a_session_travels_in_headers() {
 }
 
 #[tokio::test]
-async fn failures_of_a_command_are_problems_with_their_index() {
+async fn command_failures_are_problems_with_index() {
     let served = serve(Fake::leading()).await;
     for (target, status, code) in [
         ("/v1/apps/ledger/commands/nothing", 404, "unknown_command"),
@@ -133,7 +133,7 @@ async fn failures_of_a_command_are_problems_with_their_index() {
 }
 
 #[tokio::test]
-async fn what_no_application_could_read_does_not_reach_the_log() {
+async fn malformed_command_is_not_submitted() {
     let served = serve(Fake::leading()).await;
     for body in [&b""[..], b"{", b"{} {}", b"\xff", b"{\"a\":nan}"] {
         let answer = served.browser.call("POST", TRANSFER, &[], body).await;
@@ -148,7 +148,7 @@ async fn what_no_application_could_read_does_not_reach_the_log() {
 }
 
 #[tokio::test]
-async fn a_body_past_its_limit_is_refused_and_the_client_gets_to_know() {
+async fn oversized_body_receives_413() {
     let served = serve(Fake::leading()).await;
     let most = COMMAND_BYTES_MAX;
     let fits = format!("\"{}\"", "x".repeat(most - 2));
@@ -166,7 +166,7 @@ async fn a_body_past_its_limit_is_refused_and_the_client_gets_to_know() {
 }
 
 #[tokio::test]
-async fn errors_of_the_cluster_have_their_codes() {
+async fn submit_errors_map_to_codes() {
     let served = serve(Fake::leading()).await;
     let unknown = |text: &str| SubmitError::OutcomeUnknown(text.into());
     for (error, status, code) in [

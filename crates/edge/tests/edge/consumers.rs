@@ -23,7 +23,7 @@ async fn put(served: &Served, body: Value) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn a_consumer_is_committed_shown_listed_and_removed() {
+async fn consumer_is_committed_listed_and_removed() {
     let served = with_events(10).await;
     let answer = served.browser.get(AUDIT).await;
     assert_eq!(answer.problem(), (404, "unknown_consumer".into()));
@@ -64,7 +64,7 @@ async fn a_consumer_is_committed_shown_listed_and_removed() {
 }
 
 #[tokio::test]
-async fn what_a_commit_expects_and_allows_reaches_the_log() {
+async fn commit_options_reach_the_log() {
     let served = with_events(10).await;
     put(&served, json!({"offset": 4, "expected": 7, "reset": true})).await;
     let Some(Body::CommitConsumer(commit)) = served.fake.state.lock().bodies.pop() else {
@@ -86,7 +86,7 @@ async fn what_a_commit_expects_and_allows_reaches_the_log() {
 }
 
 #[tokio::test]
-async fn a_refusal_of_the_machine_keeps_its_name() {
+async fn state_machine_error_codes_are_preserved() {
     let served = with_events(10).await;
     for (code, status) in [
         ("consumer_moved", 409),
@@ -108,7 +108,7 @@ async fn a_refusal_of_the_machine_keeps_its_name() {
 }
 
 #[tokio::test]
-async fn a_stream_is_read_from_where_a_consumer_stands() {
+async fn stream_read_starts_at_consumer_offset() {
     let served = with_events(10).await;
     put(&served, json!({"offset": 7})).await;
     let offsets = |text: String| -> Vec<u64> {
@@ -134,7 +134,7 @@ async fn a_stream_is_read_from_where_a_consumer_stands() {
 }
 
 #[tokio::test]
-async fn a_place_is_shown_only_once_it_is_known_to_be_fresh() {
+async fn consumer_offset_requires_confirmed_read() {
     let served = with_events(10).await;
     put(&served, json!({"offset": 7})).await;
     let unconfirmed = || Err(ReadError::Unconfirmed("no leader is known".into()));
@@ -151,7 +151,7 @@ async fn a_place_is_shown_only_once_it_is_known_to_be_fresh() {
 }
 
 #[tokio::test]
-async fn a_commit_at_a_follower_is_the_leaders() {
+async fn follower_forwards_commit_to_leader() {
     let leader = with_events(10).await;
     let follower = serve(Fake::following(Some(OTHER))).await;
     let address = leader.edge.address().to_string();

@@ -4,7 +4,7 @@ use crate::fake::Fake;
 use crate::serve;
 
 #[tokio::test]
-async fn a_copy_is_begun_read_piece_by_piece_and_ended() {
+async fn copy_is_started_read_and_ended() {
     let served = serve(Fake::leading()).await;
     let begun = served.browser.post("/v1/copies", "").await.json();
     assert_eq!(

@@ -74,7 +74,7 @@ pub fn check_documented(method: &str, target: &str, answer: &Answer) {
 }
 
 #[test]
-fn every_code_in_the_description_is_in_the_table_with_its_status() {
+fn documented_codes_match_error_table() {
     let mut seen = BTreeSet::new();
     for (method, path, operation) in operations() {
         let codes = codes(operation);
@@ -103,7 +103,7 @@ fn every_code_in_the_description_is_in_the_table_with_its_status() {
 }
 
 #[test]
-fn the_description_is_whole() {
+fn openapi_document_is_complete() {
     let mut ids = BTreeSet::new();
     let tags: Vec<&Value> = DOCUMENT["tags"]
         .as_array()
@@ -176,7 +176,7 @@ fn references(value: &Value, visit: &mut impl FnMut(&str)) {
 
 /// Each documented path supports exactly its documented methods.
 #[tokio::test]
-async fn described_operations_are_answered_and_no_others() {
+async fn only_documented_methods_are_routed() {
     let served = serve(Fake::leading()).await;
     let paths = DOCUMENT["paths"].as_object().unwrap();
     for (path, operations) in paths {
@@ -202,7 +202,7 @@ async fn described_operations_are_answered_and_no_others() {
 }
 
 #[tokio::test]
-async fn examples_of_commands_are_taken() {
+async fn documented_examples_are_accepted() {
     let served = serve(Fake::leading()).await;
     let body = |path: &str| {
         let content = &DOCUMENT["paths"][path]["post"]["requestBody"]["content"];
@@ -233,7 +233,7 @@ async fn examples_of_commands_are_taken() {
 }
 
 #[tokio::test]
-async fn the_document_and_the_page_are_served_and_ask_nobody_else() {
+async fn docs_are_served_without_external_resources() {
     let served = serve(Fake::leading()).await;
     let answer = served.browser.get("/v1/openapi.json").await;
     assert_eq!(answer.headers["content-type"], "application/json");
@@ -267,7 +267,7 @@ async fn the_document_and_the_page_are_served_and_ask_nobody_else() {
 }
 
 #[tokio::test]
-async fn every_error_is_explained_where_its_type_leads() {
+async fn error_type_urls_explain_each_error() {
     let served = serve(Fake::leading()).await;
     let list = served.browser.get("/v1/errors").await.json();
     let errors = list["errors"].as_array().unwrap();

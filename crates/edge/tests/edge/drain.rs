@@ -11,7 +11,7 @@ use crate::serve;
 const LONG: Duration = Duration::from_secs(60);
 
 #[tokio::test]
-async fn a_drain_lets_what_runs_end_and_takes_nothing_new() {
+async fn drain_finishes_requests_and_rejects_new_ones() {
     let served = serve(Fake::leading()).await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
     framer.send(&[(1, FromClient::Submit(submit("wait", "1")))]).await;
@@ -52,7 +52,7 @@ async fn a_drain_lets_what_runs_end_and_takes_nothing_new() {
 }
 
 #[tokio::test]
-async fn a_drain_ends_at_its_deadline() {
+async fn drain_ends_at_deadline() {
     let served = serve(Fake::leading()).await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
     framer.send(&[(1, FromClient::Submit(submit("wait", "1")))]).await;
@@ -62,7 +62,7 @@ async fn a_drain_ends_at_its_deadline() {
 }
 
 #[tokio::test]
-async fn idle_connections_do_not_hold_a_drain_up() {
+async fn idle_connections_do_not_delay_drain() {
     let served = serve(Fake::leading()).await;
     let _silent = served.browser.connect().await;
     assert_eq!(served.browser.get("/healthz").await.status, 200);

@@ -27,7 +27,7 @@ fn error_of(answer: FromServer) -> ErrorAnswer {
 }
 
 #[tokio::test]
-async fn the_first_frame_settles_version_and_cluster() {
+async fn handshake_checks_version_and_cluster() {
     let served = serve(Fake::leading()).await;
     let (_framer, answer) = Framer::connect(&served.browser).await;
     assert_eq!((answer.version, answer.cluster, answer.node), (1, 0xc1, 1));
@@ -60,7 +60,7 @@ async fn the_first_frame_settles_version_and_cluster() {
 }
 
 #[tokio::test]
-async fn outcomes_come_as_they_are() {
+async fn command_outcomes_are_passed_through() {
     let served = serve(Fake::leading()).await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
     let mut ask = async |correlation, command: &str| match framer
@@ -123,7 +123,7 @@ async fn rows_are_read_by_key() {
 }
 
 #[tokio::test]
-async fn thousands_are_in_flight_at_once_and_answered_in_any_order() {
+async fn pipelined_requests_complete_out_of_order() {
     let served = serve(Fake::leading()).await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
     let count = 4000;
@@ -146,7 +146,7 @@ async fn thousands_are_in_flight_at_once_and_answered_in_any_order() {
 }
 
 #[tokio::test]
-async fn a_connection_has_no_more_in_flight_than_it_may() {
+async fn in_flight_limit_is_enforced() {
     let options = EdgeOptions {
         limits: Limits {
             in_flight_max: 3,
@@ -170,7 +170,7 @@ async fn a_connection_has_no_more_in_flight_than_it_may() {
 }
 
 #[tokio::test]
-async fn errors_of_the_cluster_have_their_codes() {
+async fn submit_errors_map_to_codes() {
     let served = serve(Fake::leading()).await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
     for (error, code) in [
@@ -192,7 +192,7 @@ async fn errors_of_the_cluster_have_their_codes() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_lead_says_who_does() {
+async fn follower_redirects_to_leader() {
     let served = serve(Fake::following(Some(OTHER))).await;
     served
         .fake
@@ -214,7 +214,7 @@ async fn a_node_that_does_not_lead_says_who_does() {
 }
 
 #[tokio::test]
-async fn without_a_leader_a_request_is_held_until_there_is_one() {
+async fn request_is_held_until_leader_exists() {
     let options = EdgeOptions {
         limits: Limits {
             hold_max: Duration::from_secs(60),
@@ -251,7 +251,7 @@ async fn without_a_leader_a_request_is_held_until_there_is_one() {
 }
 
 #[tokio::test]
-async fn what_is_held_has_a_budget() {
+async fn held_bytes_are_limited() {
     let options = EdgeOptions {
         limits: Limits {
             held_bytes_max: 1000,
@@ -273,7 +273,7 @@ async fn what_is_held_has_a_budget() {
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_stays_one_and_a_claim_is_told_where_to_ask() {
+async fn unknown_outcome_names_leader_only_if_retryable() {
     let served = serve(Fake::leading()).await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
@@ -288,7 +288,7 @@ async fn an_unknown_outcome_stays_one_and_a_claim_is_told_where_to_ask() {
 }
 
 #[tokio::test]
-async fn frames_of_garbage_end_the_connection_with_a_reason_after_the_answers() {
+async fn malformed_frame_closes_connection_after_replies() {
     let served = serve(Fake::leading()).await;
     let oversize = u32::try_from(FRAME_BYTES_MAX + 1).unwrap().to_le_bytes().to_vec();
     let unknown_kind = [&10_u32.to_le_bytes()[..], &[99], &[0; 9]].concat();
@@ -318,7 +318,7 @@ async fn frames_of_garbage_end_the_connection_with_a_reason_after_the_answers() 
 }
 
 #[tokio::test]
-async fn a_frame_that_stops_in_the_middle_is_not_waited_for_for_ever() {
+async fn incomplete_frame_times_out() {
     let options = EdgeOptions {
         limits: Limits {
             frame_time_max: Duration::from_millis(50),

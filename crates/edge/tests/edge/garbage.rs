@@ -17,7 +17,7 @@ async fn say(served: &Served, bytes: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn garbage_is_answered_with_what_is_spoken_here_and_the_edge_lives_on() {
+async fn unknown_protocol_receives_400() {
     let served = serve(Fake::leading()).await;
     for (garbage, reason) in [
         (&b"\x16\x03\x01\x02\x00\x01\x00\x01"[..], "TLS"),
@@ -42,7 +42,7 @@ async fn garbage_is_answered_with_what_is_spoken_here_and_the_edge_lives_on() {
 }
 
 #[tokio::test]
-async fn a_connection_that_says_too_little_is_closed() {
+async fn incomplete_request_times_out() {
     let options = EdgeOptions {
         limits: Limits {
             head_time_max: Duration::from_millis(50),
@@ -66,7 +66,7 @@ async fn a_connection_that_says_too_little_is_closed() {
 }
 
 #[tokio::test]
-async fn a_client_that_asks_before_it_sends_is_told_at_once() {
+async fn oversized_expect_continue_is_rejected_early() {
     let served = serve(Fake::leading()).await;
     let head = b"PUT /v1/modules/0000000000000000000000000000000000000000000000000000000000000000 HTTP/1.1\r\n\
         expect: 100-continue\r\ncontent-length: 999999999\r\n\r\n";

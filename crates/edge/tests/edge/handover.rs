@@ -40,7 +40,7 @@ async fn both() -> (Served, Served) {
 }
 
 #[tokio::test]
-async fn requests_go_on_to_the_cluster_that_has_taken_over() {
+async fn requests_are_forwarded_to_successor() {
     let (old, new) = both().await;
     let row = "/v1/apps/ledger/tables/accounts/rows/ada";
     assert_eq!(old.browser.get(row).await.json()["document"], 1);
@@ -67,7 +67,7 @@ async fn requests_go_on_to_the_cluster_that_has_taken_over() {
 }
 
 #[tokio::test]
-async fn what_was_held_goes_where_it_is_decided() {
+async fn held_request_goes_to_serving_cluster() {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
     for goes_over in [false, true] {
         let fence = fence(&new);
@@ -94,7 +94,7 @@ async fn what_was_held_goes_where_it_is_decided() {
 }
 
 #[tokio::test]
-async fn a_client_of_the_old_cluster_goes_on_at_the_new_one() {
+async fn client_follows_handover_to_new_cluster() {
     let old = serve(Fake::leading()).await;
     let new = serve(Fake::leading()).await;
     new.fake.change_with(|state| {

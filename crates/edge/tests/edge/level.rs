@@ -27,7 +27,7 @@ async fn raise(served: &Served, asked: serde_json::Value) -> Answer {
 }
 
 #[tokio::test]
-async fn a_dry_run_refuses_what_a_raise_would_and_writes_nothing() {
+async fn dry_run_validates_raise_without_writing() {
     for dry_run in [true, false] {
         let served = serve_knowing(1).await;
         for (without, why) in [
@@ -49,7 +49,7 @@ async fn a_dry_run_refuses_what_a_raise_would_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn the_level_is_held_only_if_every_member_holds_it() {
+async fn hold_fails_if_any_member_fails() {
     let served = serve_knowing(2).await;
     let refused = Decision::Refused {
         code: "node_invalid",

@@ -24,7 +24,7 @@ async fn serve_within(limits: Limits) -> Served {
 }
 
 #[tokio::test]
-async fn a_head_may_have_so_many_bytes() {
+async fn head_size_is_limited() {
     let served = serve(Fake::leading()).await;
     let head = |bytes: usize| {
         let (begin, end) = ("GET /v1/status HTTP/1.1\r\nhost: localhost\r\nx-long: ", "\r\n\r\n");
@@ -41,7 +41,7 @@ async fn a_head_may_have_so_many_bytes() {
 }
 
 #[tokio::test]
-async fn a_body_may_have_so_many_bytes() {
+async fn body_size_is_limited() {
     let served = serve(Fake::leading()).await;
     let plan = r#"{"manifest":{"application":"ledger","version":2},"code":{"native":true}}"#;
     let padded = |bytes: usize| format!("{plan}{}", " ".repeat(bytes - plan.len()));
@@ -58,7 +58,7 @@ async fn a_body_may_have_so_many_bytes() {
 }
 
 #[tokio::test]
-async fn a_scan_without_a_limit_has_one() {
+async fn scan_has_default_limit() {
     let served = serve(Fake::leading()).await;
     let scanned = async |rows: usize| {
         let all = (0..rows).map(|nth| (Bytes::from(format!("{nth:06}")), Bytes::from_static(b"1")));
@@ -72,7 +72,7 @@ async fn a_scan_without_a_limit_has_one() {
 }
 
 #[tokio::test]
-async fn a_node_that_lags_no_more_than_it_may_is_ready() {
+async fn readiness_tolerates_lag_up_to_limit() {
     let served = serve(Fake::leading()).await;
     let ready = async |lag: u64| {
         served
@@ -85,7 +85,7 @@ async fn a_node_that_lags_no_more_than_it_may_is_ready() {
 }
 
 #[tokio::test]
-async fn a_connection_past_the_limit_waits_for_its_turn() {
+async fn connection_over_limit_waits_for_slot() {
     let served = serve_within(Limits {
         connections_max: 2,
         hold_max: Duration::from_secs(60),
@@ -113,7 +113,7 @@ async fn a_connection_past_the_limit_waits_for_its_turn() {
 }
 
 #[tokio::test]
-async fn health_checks_and_operators_are_answered_beside_any_number_of_connections() {
+async fn operator_requests_bypass_connection_limit() {
     let served = serve_within(Limits {
         connections_max: 2,
         ..limits()
@@ -151,7 +151,7 @@ async fn health_checks_and_operators_are_answered_beside_any_number_of_connectio
 }
 
 #[tokio::test]
-async fn a_client_may_take_nothing_for_its_time() {
+async fn stalled_client_is_disconnected() {
     let served = serve_within(Limits {
         stall_time_max: Duration::from_millis(30),
         ..limits()
@@ -172,7 +172,7 @@ async fn a_client_may_take_nothing_for_its_time() {
 }
 
 #[tokio::test]
-async fn a_request_has_its_time() {
+async fn request_timeout_returns_504() {
     let served = serve_within(Limits {
         request_time_max: Duration::from_millis(30),
         ..limits()
@@ -184,7 +184,7 @@ async fn a_request_has_its_time() {
 }
 
 #[tokio::test]
-async fn a_connection_may_be_idle_for_its_time() {
+async fn idle_connection_times_out() {
     let served = serve_within(Limits {
         frame_time_max: Duration::from_millis(10),
         idle_time_max: Duration::from_millis(40),
@@ -202,7 +202,7 @@ async fn a_connection_may_be_idle_for_its_time() {
 
 /// The client crate does not depend on the machine crate, so it has its own copies of these limits.
 #[test]
-fn both_ends_know_the_same_limits() {
+fn client_and_machine_limits_agree() {
     assert_eq!(wire::limits::COMMAND_BYTES_MAX, machine::limits::COMMAND_BYTES_MAX);
     assert_eq!(wire::limits::SESSION_WINDOW, machine::limits::SESSION_WINDOW);
     const { assert!(wire::limits::NAME_BYTES_MAX >= machine::limits::NAME_BYTES_MAX) };

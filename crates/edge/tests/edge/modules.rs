@@ -23,7 +23,7 @@ fn pieces(fake: &Fake) -> Vec<(u64, usize)> {
 }
 
 #[tokio::test]
-async fn a_module_goes_into_the_log_in_pieces_and_only_its_last_one_twice() {
+async fn repeated_upload_resends_only_last_chunk() {
     let served = serve(Fake::leading()).await;
     let (bytes, target) = module();
     let answer = served.browser.call("PUT", &target, &[], &bytes).await;
@@ -41,7 +41,7 @@ async fn a_module_goes_into_the_log_in_pieces_and_only_its_last_one_twice() {
 }
 
 #[tokio::test]
-async fn a_module_that_came_in_part_goes_on_where_it_stopped() {
+async fn partial_module_upload_resumes() {
     let served = serve(Fake::leading()).await;
     let (bytes, target) = module();
     let begun = Module {
@@ -61,7 +61,7 @@ async fn a_module_that_came_in_part_goes_on_where_it_stopped() {
 }
 
 #[tokio::test]
-async fn a_module_that_is_none_does_not_reach_the_log() {
+async fn invalid_module_is_rejected() {
     let check = |bytes: &[u8]| match bytes.starts_with(b"\0asm") {
         true => Ok(()),
         false => Err((

@@ -67,7 +67,7 @@ fn names(trace: &Trace) -> Vec<StageName> {
 }
 
 #[tokio::test]
-async fn who_asks_for_the_stages_of_a_command_gets_them_and_nobody_else() {
+async fn trace_is_returned_only_on_request() {
     let served = leader(|_| {}).await;
     let answer = served.browser.call("POST", TRANSFER, &[ASK], b"{}").await;
     let trace = trace_of(&answer).unwrap();
@@ -103,7 +103,7 @@ async fn who_asks_for_the_stages_of_a_command_gets_them_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn a_trace_of_the_callers_is_continued() {
+async fn caller_trace_is_continued() {
     let served = leader(|_| {}).await;
     let answer = served
         .browser
@@ -119,7 +119,7 @@ async fn a_trace_of_the_callers_is_continued() {
 }
 
 #[tokio::test]
-async fn a_command_that_was_passed_on_has_the_leaders_stages_too() {
+async fn forwarded_command_includes_leader_stages() {
     let leader = leader(|_| {}).await;
     let environment = environment::real::environment();
     let options = options(&environment);
@@ -171,7 +171,7 @@ async fn a_command_that_was_passed_on_has_the_leaders_stages_too() {
 }
 
 #[tokio::test]
-async fn slow_commands_and_those_picked_by_chance_are_kept() {
+async fn slow_and_sampled_commands_are_traced() {
     let served = leader(|options| options.observe.slow_command = Duration::ZERO).await;
     served.browser.post(TRANSFER, "{}").await;
     let (mut framer, _) = Framer::connect(&served.browser).await;
@@ -283,7 +283,7 @@ fn nanoseconds(span: &Value, key: &str) -> u128 {
 }
 
 #[tokio::test]
-async fn spans_arrive_at_a_collector_under_the_callers_span() {
+async fn exported_spans_have_caller_as_parent() {
     let collector = Collector::start(&environment::real::environment()).await;
     let endpoint = collector.endpoint();
     let served = leader(|options| options.observe.collector = Some(endpoint)).await;
@@ -344,7 +344,7 @@ async fn spans_arrive_at_a_collector_under_the_callers_span() {
 }
 
 #[tokio::test]
-async fn a_collector_that_takes_nothing_harms_nobody() {
+async fn failing_collector_does_not_affect_commands() {
     let environment = environment::real::environment();
     let collector = Collector::start(&environment).await;
     let endpoint = collector.endpoint();

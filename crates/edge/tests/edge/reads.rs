@@ -7,7 +7,7 @@ use crate::fake::{Fake, OTHER, node};
 use crate::serve;
 
 #[tokio::test]
-async fn rows_are_read_one_by_one_and_in_ranges() {
+async fn rows_are_read_by_key_and_range() {
     let served = serve(Fake::leading()).await;
     served.fake.put_row("accounts", "a/1 ü", r#"{"balance":1}"#);
     served.fake.put_row("accounts", "b1", "2");
@@ -66,7 +66,7 @@ async fn rows_are_read_one_by_one_and_in_ranges() {
 }
 
 #[tokio::test]
-async fn queries_are_answered_or_declined() {
+async fn query_returns_result_or_refusal() {
     let served = serve(Fake::leading()).await;
     let answer = served.browser.post("/v1/apps/ledger/queries/total", "[1]").await;
     assert_eq!(
@@ -87,7 +87,7 @@ async fn queries_are_answered_or_declined() {
 }
 
 #[tokio::test]
-async fn errors_of_reads_have_their_codes() {
+async fn read_errors_map_to_codes() {
     let served = serve(Fake::leading()).await;
     let failed = ReadError::Failed(Failure::new(FailureCode::FuelExhausted, "it ran for too long"));
     for (error, status, code) in [
@@ -101,7 +101,7 @@ async fn errors_of_reads_have_their_codes() {
 }
 
 #[tokio::test]
-async fn a_read_that_no_leader_confirms_is_tried_again_for_a_while() {
+async fn unconfirmed_read_is_retried_until_deadline() {
     let served = serve(Fake::leading()).await;
     let unconfirmed = || Err(ReadError::Unconfirmed("no quorum".into()));
     served.fake.state.lock().reads.push_back(unconfirmed());
@@ -142,7 +142,7 @@ async fn applications_are_shown() {
 }
 
 #[tokio::test]
-async fn the_status_names_members_and_leader() {
+async fn status_lists_members_and_leader() {
     let served = serve(Fake::following(Some(OTHER))).await;
     served
         .fake
@@ -165,7 +165,7 @@ async fn the_status_names_members_and_leader() {
 }
 
 #[tokio::test]
-async fn a_node_says_whether_it_is_ready_and_why_not() {
+async fn readyz_reports_reason_when_not_ready() {
     let served = serve(Fake::leading()).await;
     assert_eq!(served.browser.get("/healthz").await.json(), json!({"ok": true}));
     assert_eq!(served.browser.get("/readyz").await.json(), json!({"ok": true}));
@@ -207,7 +207,7 @@ async fn a_node_says_whether_it_is_ready_and_why_not() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_about_to_stop_is_not_ready_and_answers_all_the_same() {
+async fn leaving_node_is_unready_but_still_serves() {
     let served = serve(Fake::leading()).await;
     // Use a keep-alive request. The test client sends `connection: close`, which any server would echo.
     let kept = async || {
@@ -224,7 +224,7 @@ async fn a_node_that_is_about_to_stop_is_not_ready_and_answers_all_the_same() {
 }
 
 #[tokio::test]
-async fn pages_follow_each_other_without_gap_or_double_whatever_the_keys() {
+async fn pagination_has_no_gaps_or_duplicates() {
     let served = serve(Fake::leading()).await;
     let keys: [&'static [u8]; 7] = [b"", b"\0", b"a", b"a\0", b"a\xff", b"b/%2F +", b"\xff\xff"];
     {

@@ -9,7 +9,7 @@ use crate::fake::{Fake, ME, OTHER, node};
 use crate::serve;
 
 #[tokio::test]
-async fn the_client_finds_the_leader_and_keeps_its_claim() {
+async fn client_follows_leader_and_reuses_idempotency_key() {
     let leader = serve(Fake::leading()).await;
     let follower = serve(Fake::following(Some(OTHER))).await;
     let address = leader.edge.address().to_string();
@@ -63,7 +63,7 @@ async fn the_client_finds_the_leader_and_keeps_its_claim() {
 }
 
 #[tokio::test]
-async fn the_admin_client_reads_what_is_served() {
+async fn admin_client_reads_edge_responses() {
     let served = serve(Fake::leading()).await;
     served.fake.put_row("accounts", "a/1", "1");
     served.fake.emit("ledger.transfers", b"{\"n\":1}");

@@ -39,7 +39,7 @@ fn lead_to(follower: &Arc<Fake>, leader: &Served) {
 }
 
 #[tokio::test]
-async fn writes_at_a_follower_are_answered_by_the_leader() {
+async fn follower_forwards_writes_to_leader() {
     let (follower, leader) = pair().await;
     follower.fake.change_with(|state| state.applied = Index(100));
     let answer = follower
@@ -71,7 +71,7 @@ async fn writes_at_a_follower_are_answered_by_the_leader() {
 }
 
 #[tokio::test]
-async fn from_level_2_on_writes_go_to_the_leader_over_the_connection_between_the_nodes() {
+async fn level_2_forwards_over_peer_connection() {
     let leader = Fake::leading();
     let follower = serve(Fake::following(Some(OTHER))).await;
     follower.fake.change_with(|state| {
@@ -155,7 +155,7 @@ async fn from_level_2_on_writes_go_to_the_leader_over_the_connection_between_the
 }
 
 #[tokio::test]
-async fn after_a_decision_of_the_leader_this_node_shows_it() {
+async fn follower_applies_decision_before_responding() {
     let (follower, _leader) = pair().await;
     let plan = json!({"manifest": {"application": "ledger", "version": 2}, "code": {"native": true}}).to_string();
     let planned = follower.browser.post("/v1/changes", &plan);
@@ -169,7 +169,7 @@ async fn after_a_decision_of_the_leader_this_node_shows_it() {
 }
 
 #[tokio::test]
-async fn without_a_leader_a_write_is_held_until_there_is_one() {
+async fn write_is_held_until_leader_exists() {
     let leader = serve(Fake::leading()).await;
     let follower = serve_with(Fake::following(None), patient()).await;
     let held = follower.browser.post(TRANSFER, "{}");
@@ -197,14 +197,14 @@ async fn without_a_leader_a_write_is_held_until_there_is_one() {
 }
 
 #[tokio::test]
-async fn a_write_is_not_held_for_ever() {
+async fn held_write_times_out() {
     let served = serve(Fake::following(None)).await;
     let answer = served.browser.post(TRANSFER, "{}").await;
     assert_eq!(answer.problem(), (503, "no_leader".into()));
 }
 
 #[tokio::test]
-async fn what_is_held_has_a_budget() {
+async fn held_bytes_are_limited() {
     let options = EdgeOptions {
         limits: Limits {
             held_bytes_max: 100,
@@ -218,7 +218,7 @@ async fn what_is_held_has_a_budget() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_gone_is_waited_for_or_replaced() {
+async fn write_is_retried_when_leader_is_unreachable() {
     let (follower, gone) = pair().await;
     gone.edge.drain(Duration::from_secs(60)).await;
     let held = follower.browser.post(TRANSFER, "{}");
@@ -231,7 +231,7 @@ async fn a_leader_that_is_gone_is_waited_for_or_replaced() {
 }
 
 #[tokio::test]
-async fn two_nodes_that_take_each_other_for_the_leader_do_not_send_to_and_fro() {
+async fn conflicting_leader_views_do_not_loop() {
     let one = serve(Fake::following(Some(OTHER))).await;
     let two = serve(Fake::following(Some(OTHER))).await;
     lead_to(&one.fake, &two);
@@ -246,7 +246,7 @@ async fn two_nodes_that_take_each_other_for_the_leader_do_not_send_to_and_fro() 
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_repeated_only_for_a_claim() {
+async fn unknown_outcome_is_retried_only_with_session() {
     let served = serve(Fake::leading()).await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     served.fake.state.lock().submits.push_back(lost());
@@ -261,7 +261,7 @@ async fn a_lost_answer_is_repeated_only_for_a_claim() {
 }
 
 #[tokio::test]
-async fn a_later_refusal_does_not_undo_what_may_have_been_applied() {
+async fn later_rejection_keeps_outcome_unknown() {
     let served = serve(Fake::leading()).await;
     served.fake.state.lock().submits.extend([
         Err(SubmitError::OutcomeUnknown("leadership was lost".into())),
@@ -272,7 +272,7 @@ async fn a_later_refusal_does_not_undo_what_may_have_been_applied() {
 }
 
 #[tokio::test]
-async fn an_answer_that_the_leader_lost_is_repeated_only_for_a_claim() {
+async fn forwarded_unknown_outcome_retries_only_with_session() {
     let (follower, leader) = pair().await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     leader.fake.state.lock().submits.push_back(lost());
@@ -287,7 +287,7 @@ async fn an_answer_that_the_leader_lost_is_repeated_only_for_a_claim() {
 
 /// A suspended or partitioned leader keeps its connection open, but never responds.
 #[tokio::test]
-async fn a_leader_that_hangs_is_not_waited_for_once_there_is_another() {
+async fn hung_leader_is_abandoned_after_election() {
     for (claim, status, code) in [(&CLAIM[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
         let waits = "/v1/apps/ledger/commands/wait";
@@ -307,7 +307,7 @@ async fn a_leader_that_hangs_is_not_waited_for_once_there_is_another() {
 }
 
 #[tokio::test]
-async fn a_leader_that_dies_with_a_write_leaves_its_outcome_unknown() {
+async fn leader_failure_retries_or_reports_unknown() {
     for (claim, status, code) in [(&CLAIM[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
         let waits = "/v1/apps/ledger/commands/wait";

@@ -4,7 +4,7 @@ use crate::fake::Fake;
 use crate::serve;
 
 #[tokio::test]
-async fn a_snapshot_is_listed_and_its_files_are_read_piece_by_piece() {
+async fn snapshot_is_listed_and_read_in_chunks() {
     let served = serve(Fake::leading()).await;
     let answer = served.browser.post("/v1/snapshots", "").await.json();
     assert_eq!(answer["index"], 10);
@@ -32,7 +32,7 @@ async fn a_snapshot_is_listed_and_its_files_are_read_piece_by_piece() {
 }
 
 #[tokio::test]
-async fn a_node_verifies_its_disk_when_asked() {
+async fn verify_scans_the_disk() {
     let served = serve(Fake::leading()).await;
     let answer = served.browser.post("/v1/verify", "").await.json();
     assert_eq!((&answer["index"], &answer["rows"]), (&json!(10), &json!(7)));

@@ -14,7 +14,7 @@ fn offsets(text: &str) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn events_come_as_lines_from_an_offset_up_to_a_limit() {
+async fn events_are_read_by_offset_and_limit() {
     let served = serve(Fake::leading()).await;
     assert_eq!(served.browser.get(STREAM).await.text(), "");
     served.fake.emit("ledger.transfers", b"{\n\"n\":1}");
@@ -49,7 +49,7 @@ async fn events_come_as_lines_from_an_offset_up_to_a_limit() {
 }
 
 #[tokio::test]
-async fn more_than_one_page_comes_whole_and_in_order() {
+async fn multi_page_read_is_complete_and_ordered() {
     let served = serve(Fake::leading()).await;
     let value: &'static [u8] = Box::leak(vec![b' '; 100_000].into_boxed_slice());
     for _ in 0..20 {
@@ -60,7 +60,7 @@ async fn more_than_one_page_comes_whole_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_follower_sees_events_as_they_come() {
+async fn follow_streams_new_events() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let mut open = served
@@ -77,7 +77,7 @@ async fn a_follower_sees_events_as_they_come() {
 }
 
 #[tokio::test]
-async fn server_sent_events_resume_and_show_that_they_live() {
+async fn server_sent_events_resume_and_send_heartbeats() {
     let served = serve(Fake::leading()).await;
     for _ in 0..3 {
         served.fake.emit("ledger.transfers", b"0");
@@ -108,7 +108,7 @@ async fn server_sent_events_resume_and_show_that_they_live() {
 }
 
 #[tokio::test]
-async fn a_reader_past_the_end_hears_of_it_and_one_ahead_of_a_node_that_lags_waits() {
+async fn offset_past_end_fails_unless_node_lags() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let beyond = format!("{STREAM}?from=3");
@@ -144,7 +144,7 @@ async fn a_reader_past_the_end_hears_of_it_and_one_ahead_of_a_node_that_lags_wai
 }
 
 #[tokio::test]
-async fn a_browser_that_connects_again_after_the_end_is_told_that_it_was_the_end() {
+async fn reconnect_after_end_returns_204() {
     let served = serve(Fake::leading()).await;
     for _ in 0..5 {
         served.fake.emit("ledger.transfers", b"0");
@@ -191,7 +191,7 @@ fn unpacked(mut bytes: Bytes) -> (Vec<Event>, usize) {
 }
 
 #[tokio::test]
-async fn events_come_in_batches_where_that_is_asked_for() {
+async fn record_batches_are_returned_on_request() {
     let served = serve(Fake::leading()).await;
     for value in [&b"0"[..], b"\xff", b"2", b"3"] {
         served.fake.emit("ledger.transfers", value);
@@ -227,7 +227,7 @@ async fn events_come_in_batches_where_that_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_follower_of_batches_sees_them_as_they_come_and_that_the_node_is_there() {
+async fn followed_batches_include_events_and_heartbeats() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let target = format!("{STREAM}?follow=true&limit=2");
@@ -245,7 +245,7 @@ async fn a_follower_of_batches_sees_them_as_they_come_and_that_the_node_is_there
 }
 
 #[tokio::test]
-async fn streams_are_listed_with_where_they_begin_and_end() {
+async fn streams_are_listed_with_offsets() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let streams = served.browser.get("/v1/streams").await.json();
@@ -254,7 +254,7 @@ async fn streams_are_listed_with_where_they_begin_and_end() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_trimmed_says_so_and_where_it_begins() {
+async fn trimmed_stream_reports_its_start() {
     let served = serve(Fake::leading()).await;
     for _ in 0..10 {
         served.fake.emit("ledger.transfers", b"0");
@@ -289,7 +289,7 @@ async fn a_stream_that_is_trimmed_says_so_and_where_it_begins() {
 }
 
 #[tokio::test]
-async fn a_consumer_before_the_start_is_told_what_it_missed_and_what_to_do() {
+async fn trimmed_consumer_gets_missed_count_and_advice() {
     let served = serve(Fake::leading()).await;
     for _ in 0..10 {
         served.fake.emit("ledger.transfers", b"0");
@@ -309,7 +309,7 @@ async fn a_consumer_before_the_start_is_told_what_it_missed_and_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_follower_that_was_overtaken_by_trimming_is_cut_off_not_misled() {
+async fn reader_overtaken_by_trim_is_disconnected() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let mut open = served
@@ -339,7 +339,7 @@ async fn a_follower_that_was_overtaken_by_trimming_is_cut_off_not_misled() {
 }
 
 #[tokio::test]
-async fn events_come_in_the_version_that_is_asked_for_or_that_the_consumer_is_pinned_to() {
+async fn events_use_requested_or_pinned_version() {
     let served = serve(Fake::leading()).await;
     for _ in 0..2 {
         served.fake.emit("ledger.transfers", b"\"as emitted\"");

@@ -4,7 +4,7 @@ use crate::fake::Fake;
 use crate::serve;
 
 #[tokio::test]
-async fn a_visited_page_changes_nothing() {
+async fn cross_site_write_is_rejected() {
     let served = serve(Fake::leading()).await;
     let paths = [
         "/v1/apps/ledger/commands/transfer",
@@ -36,7 +36,7 @@ async fn a_visited_page_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_foreign_name_that_leads_to_loopback_shows_nothing() {
+async fn dns_rebinding_host_is_rejected() {
     let served = serve(Fake::leading()).await;
     let answer = served.browser.under("page.example:7070", "/v1/status").await;
     assert_eq!(answer.problem(), (403, "unknown_host".into()));

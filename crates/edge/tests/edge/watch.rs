@@ -19,7 +19,7 @@ async fn watch(served: &Served, parameters: &str, headers: &[(&str, &str)]) -> O
 }
 
 #[tokio::test]
-async fn a_watcher_sees_how_things_are_and_then_what_changes() {
+async fn watch_sends_current_state_then_updates() {
     let served = serve(Fake::leading()).await;
     served.fake.change_with(|state| {
         state.catalog.changes.insert(ChangeId(7), change(Stage::Finalized));
@@ -81,7 +81,7 @@ async fn a_watcher_sees_how_things_are_and_then_what_changes() {
 }
 
 #[tokio::test]
-async fn one_who_comes_back_learns_what_ended_meanwhile() {
+async fn resumed_watch_includes_ended_changes() {
     let served = serve(Fake::leading()).await;
     served.fake.change_with(|state| {
         // Its last step was entry 9.
@@ -100,7 +100,7 @@ async fn one_who_comes_back_learns_what_ended_meanwhile() {
 }
 
 #[tokio::test]
-async fn only_the_kinds_asked_for_come() {
+async fn watch_filters_by_kind() {
     let served = serve(Fake::leading()).await;
     let mut open = watch(&served, "?kinds=application", &[]).await;
     assert_eq!(record(&mut open).await["kind"], "application");
@@ -124,7 +124,7 @@ async fn only_the_kinds_asked_for_come() {
 }
 
 #[tokio::test]
-async fn a_watch_ends_when_the_node_stops() {
+async fn watch_ends_when_node_stops() {
     let served = serve(Fake::leading()).await;
     let mut open = watch(&served, "?kinds=status", &[]).await;
     record(&mut open).await;

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_counts_in_every_bucket_from_its_own_on() {
+    fn bucket_counts_are_cumulative() {
         let histogram = Histogram::counts();
         for size in [0, 1, 2, 4, 5, 1 << 20] {
             histogram.size(size);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_shown_in_seconds() {
+    fn durations_are_exported_in_seconds() {
         let histogram = Histogram::seconds();
         histogram.time(Duration::from_micros(100));
         histogram.time_each(Duration::from_millis(3), 2);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_of_two_microseconds_is_told_from_one_of_ten() {
+    fn short_buckets_resolve_microseconds() {
         let histogram = Histogram::short_seconds();
         histogram.time(Duration::from_micros(2));
         histogram.time(Duration::from_micros(10));

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gauge_counts_what_is_held() {
+    fn gauge_counts_live_guards() {
         let gauge = Gauge::default();
         let one = gauge.hold(1);
         let other = gauge.hold(5);

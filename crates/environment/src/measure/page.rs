@@ -162,7 +162,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn families_stand_together_and_in_order_however_they_are_written() {
+    fn families_are_grouped_and_sorted() {
         let mut page = Page::default();
         page.gauge("b_bytes", "Second.").is(7_u64);
         page.counter("a_total", "First.").of(&[("what", "one")], 1_u64);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_ends_with_an_infinite_bucket_its_sum_and_its_count() {
+    fn histogram_ends_with_inf_sum_and_count() {
         let histogram = Histogram::seconds();
         histogram.time(Duration::from_millis(1));
         histogram.time(Duration::from_secs(600));

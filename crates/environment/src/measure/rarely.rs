@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_passed_over_is_counted() {
+    fn suppressed_occurrences_are_counted() {
         let rarely = Rarely::every(Duration::from_secs(10));
         let at = |seconds| rarely.happened(Moment(Duration::from_secs(seconds)));
         let told = [at(1), at(2), at(10), at(11), at(12), at(30), at(40)];

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_made_is_its_users_alone_and_what_was_open_can_be_closed() {
+    fn new_and_existing_files_are_made_private() {
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         let mode = |name: &str| fs::metadata(at(name)).unwrap().permissions().mode() & 0o777;
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_read_into_new_memory_and_no_more_than_was_asked_for() {
+    fn read_vec_at_respects_length_and_eof() {
         let directory = tempfile::tempdir().unwrap();
         let file = RealDisk.create_new(&directory.path().join("file")).unwrap();
         file.write_all_at(b"0123456789", 0).unwrap();

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_process_is_seen_to_use_something() {
+    fn usage_reports_plausible_values() {
         let usage = RealSystem.usage().unwrap();
         assert!(usage.resident_bytes > 100_000, "{usage:?}");
         assert!(usage.files_open > 2 && usage.files_open < usage.files_max, "{usage:?}");
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_of_open_files_is_raised_and_never_lowered() {
+    fn file_limit_is_raised_never_lowered() {
         let before = RealSystem.usage().unwrap().files_max;
         let raised = raise_files_max().unwrap();
         assert_eq!(RealSystem.usage().unwrap().files_max, raised);

@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_ends_in_another_way_is_one_difference() {
+    fn different_outcome_kind_is_one_difference() {
         let trapped = |detail: &str| End {
             outcome: Outcome::Failed(machine::Failure::new(FailureCode::Trapped, detail.to_owned())),
             ..applied("")
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_and_events_are_compared_each_under_its_name() {
+    fn rows_and_events_are_compared_by_name() {
         let old = || wrote(applied(""), "ada", Some(r#"{"balance":5}"#));
         let new = |document| wrote(applied(""), "ada", document);
         assert_eq!(
@@ -619,7 +619,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_is_another_one_after_the_way_back_is_a_difference() {
+    fn lossy_round_trip_is_a_difference() {
         let lossy = || {
             vec![Lossy {
                 table: "accounts".into(),
@@ -635,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_cannot_be_read_after_the_way_back_is_a_failure_with_its_whole_cause() {
+    fn failed_round_trip_reports_full_cause() {
         let cause = format!(
             "row \"ada\" could not be brought to shape 2: {} trapped on it",
             "x".repeat(200)

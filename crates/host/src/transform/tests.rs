@@ -84,7 +84,7 @@ const ADA: &str =
     r#"{"owner":"Ada King Lovelace","cents":1050,"tags":["b","a","b"],"address":{"city":"London","zip":null}}"#;
 
 #[test]
-fn fields_are_renamed_moved_removed_and_given_where_there_are_none() {
+fn fields_are_renamed_moved_removed_and_defaulted() {
     check(
         ADA,
         &[
@@ -115,7 +115,7 @@ fn fields_are_renamed_moved_removed_and_given_where_there_are_none() {
 }
 
 #[test]
-fn a_name_is_split_at_its_last_blank_and_joined_again() {
+fn strings_are_split_and_joined() {
     check(
         ADA,
         &[
@@ -177,7 +177,7 @@ fn lists_are_mapped_selected_sorted_and_folded() {
 
 /// `apps/transform/compare.py` runs a much larger comparison with jq itself.
 #[test]
-fn programs_give_what_jq_gives() {
+fn results_match_jq() {
     check(
         r#"{"a":["a",null,"b"],"pairs":[{"name":"x","value":1}]}"#,
         &[
@@ -198,7 +198,7 @@ fn programs_give_what_jq_gives() {
 }
 
 #[test]
-fn a_program_that_is_none_says_where() {
+fn invalid_program_error_has_position() {
     for (program, place, what) in [
         ("", "line 1, column 1", "term is expected before its end"),
         (".a |\n  .b =", "line 2, column 7", "term is expected before its end"),
@@ -226,7 +226,7 @@ fn a_program_that_is_none_says_where() {
 }
 
 #[test]
-fn nothing_that_differs_between_nodes_or_leaves_them_is_there() {
+fn nondeterministic_and_io_builtins_are_unavailable() {
     for (program, name) in [
         ("now", "now/0"),
         ("localtime", "localtime/0"),
@@ -268,7 +268,7 @@ fn nothing_that_differs_between_nodes_or_leaves_them_is_there() {
 }
 
 #[test]
-fn a_program_that_fails_or_gives_not_one_result_says_so() {
+fn failure_or_wrong_result_count_is_refused() {
     let (code, reason) = refused(".a.b", br#"{"a":[1]}"#);
     assert_eq!(code, "program_failed");
     assert_eq!(
@@ -292,7 +292,7 @@ fn a_program_that_fails_or_gives_not_one_result_says_so() {
 }
 
 #[test]
-fn a_document_or_a_result_that_is_no_json_is_refused() {
+fn non_json_document_or_result_is_refused() {
     for document in [&b""[..], b"{", b"NaN", b"1 2", b"\"\xff\""] {
         assert_eq!(refused(".", document).0, "bad_document");
     }
@@ -302,7 +302,7 @@ fn a_document_or_a_result_that_is_no_json_is_refused() {
 }
 
 #[test]
-fn the_manifest_here_is_the_one_that_is_kept() {
+fn manifest_matches_checked_in_file() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/transform/manifest.toml");
     let kept = std::fs::read_to_string(kept).expect("it is kept");
     let manifest = manifest();
@@ -323,7 +323,7 @@ fn the_manifest_here_is_the_one_that_is_kept() {
 }
 
 #[test]
-fn a_small_transform_takes_the_fuel_that_it_took() {
+fn fuel_consumption_is_stable() {
     let mut fixture = Fixture::new();
     let mut fuel = |program| fixture.given(program, ADA).1;
     let rename = fuel(".name = .owner | del(.owner)");

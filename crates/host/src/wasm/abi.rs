@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn inputs_are_laid_out_as_the_interface_says() {
+    fn input_layout_matches_abi() {
         let apply = Call::Apply {
             command: "add",
             version: 0x0102,
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_does_not_fit_its_length_field_is_no_input() {
+    fn oversized_input_part_is_rejected() {
         let query = "q".repeat(1 << 16);
         let call = Call::Query {
             query: &query,
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_outside_the_memory_or_of_an_unknown_kind_is_none() {
+    fn out_of_bounds_or_unknown_output_is_rejected() {
         let memory = b"\x00done\x01no\x02";
         let packed = |pointer: u64, length: u64| (pointer << 32 | length) as i64;
         assert_eq!(Output::read(memory, packed(0, 5)), Some(Output::Done(b"done")));

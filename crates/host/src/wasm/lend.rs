@@ -71,14 +71,14 @@ mod tests {
     }
 
     #[test]
-    fn a_context_is_lent_for_the_length_of_a_call() {
+    fn context_is_lent_only_during_call() {
         assert_eq!(index(), None);
         lend(&mut at(1), || assert_eq!(index(), Some(Index(1))));
         assert_eq!(index(), None);
     }
 
     #[test]
-    fn it_is_taken_back_when_the_call_panics() {
+    fn panic_clears_lent_context() {
         let panicked = catch_unwind(AssertUnwindSafe(|| {
             lend(&mut at(1), || std::panic::resume_unwind(Box::new(())));
         }));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_not_borrowed_twice_and_a_panic_in_use_gives_it_back() {
+    fn borrow_is_exclusive_and_restored_after_panic() {
         lend(&mut at(1), || {
             assert_eq!(borrow(|_| index()), Some(None));
             let panicked = catch_unwind(|| borrow(|_| std::panic::resume_unwind(Box::new(()))));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_within_a_host_call_lends_its_own() {
+    fn nested_lend_uses_its_own_context() {
         lend(&mut at(1), || {
             borrow(|_| lend(&mut at(2), || assert_eq!(index(), Some(Index(2)))));
             assert_eq!(index(), Some(Index(1)));

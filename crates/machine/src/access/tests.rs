@@ -16,7 +16,7 @@ fn access(given: &[(&str, &str)]) -> Access {
 }
 
 #[test]
-fn a_role_lets_its_holders_do_what_it_names_and_no_more() {
+fn role_permits_only_its_grants() {
     let access = access(&[("ada", "clerk"), ("group:audit", "reader"), ("bob", "nothing")]);
     let may = |name: &str, wish: Wish<'_>| access.judge(Some(&Caller::named(name)), &wish).is_yes();
     assert!(may("ada", Wish::within(Right::Send, "ledger", "transfer")));
@@ -42,7 +42,7 @@ fn a_role_lets_its_holders_do_what_it_names_and_no_more() {
 }
 
 #[test]
-fn until_credentials_are_required_everybody_may_do_everything() {
+fn everything_is_allowed_until_credentials_are_required() {
     let mut access = access(&[]);
     access.required = false;
     assert!(access.allows(None, &Wish::to(Right::Operate)));
@@ -54,7 +54,7 @@ fn until_credentials_are_required_everybody_may_do_everything() {
 }
 
 #[test]
-fn the_owner_of_a_members_data_counts_until_there_is_an_administrator() {
+fn owner_is_allowed_until_an_administrator_exists() {
     let owner = Caller {
         owner: Some(NodeId(1)),
         ..Caller::named(OWNER)
@@ -71,7 +71,7 @@ fn the_owner_of_a_members_data_counts_until_there_is_an_administrator() {
 }
 
 #[test]
-fn who_somebody_can_be_is_bounded() {
+fn caller_name_and_size_are_validated() {
     let most = limits::PRINCIPAL_BYTES_MAX;
     for (name, can_be) in [
         ("ada@example.com".to_owned(), true),
@@ -92,7 +92,7 @@ fn who_somebody_can_be_is_bounded() {
 }
 
 #[test]
-fn grants_are_written_as_they_are_read() {
+fn grants_round_trip() {
     for text in [
         "send ledger transfer",
         "read * accounts",
@@ -119,7 +119,7 @@ fn grants_are_written_as_they_are_read() {
 }
 
 #[test]
-fn the_roles_of_every_cluster_are_what_the_manual_says() {
+fn built_in_roles_match_documentation() {
     let rights = |name: &str| {
         let grants = access(&[]).role(name).cloned().unwrap();
         let names: Vec<&str> = grants.iter().map(|grant| grant.right.name()).collect();

@@ -271,7 +271,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn few_and_many_writes_are_what_a_map_says(
+        fn writes_match_reference_map(
             first in proptest::collection::vec(step(), 0..30),
             second in proptest::collection::vec(step(), 0..12),
         ) {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn events_come_back_in_their_order_and_none_is_left_for_the_next_command() {
+    fn events_preserve_order_and_are_cleared() {
         let mut effects = Effects::default();
         effects.events.push(1, Some(b"k"), b"one");
         effects.events.push(0, None, b"");

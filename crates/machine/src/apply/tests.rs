@@ -424,7 +424,7 @@ fn register(nonce: u64, name: &str) -> RegisterNode {
 }
 
 #[test]
-fn a_command_writes_emits_and_answers() {
+fn command_writes_emits_and_replies() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     assert_eq!(run.outcome("put", "a one"), "applied ");
@@ -435,7 +435,7 @@ fn a_command_writes_emits_and_answers() {
 }
 
 #[test]
-fn a_trap_and_a_refusal_leave_nothing_behind() {
+fn traps_and_refusals_have_no_effects() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -447,7 +447,7 @@ fn a_trap_and_a_refusal_leave_nothing_behind() {
 }
 
 #[test]
-fn what_is_unknown_fails_with_its_own_code() {
+fn unknown_application_and_command_have_distinct_codes() {
     let mut run = Run::new();
     assert_eq!(run.outcome("put", "a one"), "failed unknown_application");
     run.switched(1, 1, &[]);
@@ -455,7 +455,7 @@ fn what_is_unknown_fails_with_its_own_code() {
 }
 
 #[test]
-fn a_panics_text_reaches_the_reply_from_level_2_on() {
+fn panic_message_is_returned_from_level_2() {
     for (level, said) in [
         (Level(1), "the application trapped on this command; nothing was changed"),
         (
@@ -476,7 +476,7 @@ fn a_panics_text_reaches_the_reply_from_level_2_on() {
 }
 
 #[test]
-fn another_command_under_a_used_sequence_is_refused_from_level_2_on() {
+fn reused_sequence_is_rejected_from_level_2() {
     for (level, answered) in [(Level(1), "applied"), (Level(2), "sequence_reused")] {
         let mut run = Run::at(level);
         run.switched(1, 1, &[]);
@@ -506,7 +506,7 @@ fn another_command_under_a_used_sequence_is_refused_from_level_2_on() {
 }
 
 #[test]
-fn a_repeat_gets_the_first_answer_and_changes_nothing() {
+fn retry_returns_original_reply_without_effects() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
@@ -537,7 +537,7 @@ fn a_repeat_gets_the_first_answer_and_changes_nothing() {
 }
 
 #[test]
-fn the_entry_after_the_switch_runs_under_the_new_version_and_rows_are_reshaped_as_they_are_read() {
+fn switch_activates_version_and_converts_rows_lazily() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -558,7 +558,7 @@ fn the_entry_after_the_switch_runs_under_the_new_version_and_rows_are_reshaped_a
 }
 
 #[test]
-fn a_revert_reads_back_what_was_written_since() {
+fn revert_preserves_writes_since_switch() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let change = run.switched(2, 2, &[1]);
@@ -575,7 +575,7 @@ fn a_revert_reads_back_what_was_written_since() {
 }
 
 #[test]
-fn after_finalize_there_is_no_way_back_and_none_is_kept_open() {
+fn finalize_disables_revert_and_revertibility_checks() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let change = run.switched(2, 2, &[1]);
@@ -585,7 +585,7 @@ fn after_finalize_there_is_no_way_back_and_none_is_kept_open() {
 }
 
 #[test]
-fn plans_that_contradict_are_refused_with_their_reason() {
+fn conflicting_plans_are_rejected_with_codes() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let code = |decision| match decision {
@@ -604,7 +604,7 @@ fn plans_that_contradict_are_refused_with_their_reason() {
 }
 
 #[test]
-fn a_version_that_drops_commands_in_use_is_refused_and_they_are_named() {
+fn dropping_commands_in_use_is_rejected() {
     let mut run = Run::new();
     let mut first = Run::manifest(1, 1, &[]);
     first.commands[0].versions = vec![1, 2];
@@ -643,7 +643,7 @@ fn a_version_that_drops_commands_in_use_is_refused_and_they_are_named() {
 }
 
 #[test]
-fn an_entry_of_an_unknown_kind_or_format_parks_and_changes_nothing() {
+fn unknown_entry_kind_or_format_parks() {
     let mut run = Run::new();
     let before = (run.machine.applied(), run.machine.digest());
     let mut newer = Entry {
@@ -673,7 +673,7 @@ fn an_entry_of_an_unknown_kind_or_format_parks_and_changes_nothing() {
 }
 
 #[test]
-fn an_entry_whose_code_is_not_here_parks_and_goes_on_once_it_is() {
+fn missing_code_parks_until_available() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.notes.missing = Some("notes");
@@ -696,7 +696,7 @@ fn an_entry_whose_code_is_not_here_parks_and_goes_on_once_it_is() {
 }
 
 #[test]
-fn what_is_saved_is_loaded_and_goes_on_with_the_same_digest() {
+fn save_and_load_preserve_digest() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
@@ -717,7 +717,7 @@ fn what_is_saved_is_loaded_and_goes_on_with_the_same_digest() {
 }
 
 #[test]
-fn a_module_arrives_in_order_and_is_kept_only_with_its_digest() {
+fn module_upload_checks_order_and_digest() {
     let mut run = Run::new();
     let bytes = b"a module".to_vec();
     let chunk = |module, at: usize, end: usize| {
@@ -753,7 +753,7 @@ fn a_module_arrives_in_order_and_is_kept_only_with_its_digest() {
 }
 
 #[test]
-fn the_row_digest_is_that_of_the_rows_however_they_came_to_be() {
+fn row_digest_is_independent_of_history() {
     let mut one = Run::new();
     one.switched(1, 1, &[]);
     let mut other = Run::new();
@@ -769,7 +769,7 @@ fn the_row_digest_is_that_of_the_rows_however_they_came_to_be() {
 }
 
 #[test]
-fn the_founder_is_node_1_and_asking_twice_gives_the_same_id() {
+fn registration_is_idempotent() {
     let mut run = Run::new();
     assert_eq!(
         run.control(Body::RegisterNode(register(22, "b"))),
@@ -790,7 +790,7 @@ fn the_founder_is_node_1_and_asking_twice_gives_the_same_id() {
 }
 
 #[test]
-fn a_version_that_is_only_planned_converts_nothing() {
+fn planned_version_is_not_used_for_conversion() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");

@@ -862,7 +862,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_is_kept_as_data_and_at_level_1_in_words() {
+    fn events_are_text_only_at_level_1() {
         let (old, new) = (catalog(1), catalog(2));
         let mut codes = BTreeSet::new();
         for what in one_of_each() {
@@ -883,7 +883,7 @@ mod tests {
     }
 
     #[test]
-    fn level_1_has_the_bytes_of_the_first_release() {
+    fn level_1_encoding_matches_first_release() {
         let event = catalog(1).event((Index(9), TimeMs(5)), Happened::Aborted, "late");
         let mut bytes = Vec::new();
         encode(&[event], Level(1), &mut bytes);

@@ -428,7 +428,7 @@ fn plan_guarded() -> PlanGuarded {
 }
 
 #[test]
-fn every_kind_comes_back_and_its_bytes_stay_as_they_are() {
+fn entry_encoding_is_stable_and_round_trips() {
     let mut all = String::new();
     for body in one_of_each() {
         let entry = Entry {
@@ -447,7 +447,7 @@ fn every_kind_comes_back_and_its_bytes_stay_as_they_are() {
 
 proptest! {
     #[test]
-    fn packed_requests_are_the_bytes_of_an_entry(
+    fn packed_requests_match_entry_encoding(
         requests in proptest::collection::vec(request(), 0..8),
         together in 1..4_usize,
         time: u64,
@@ -464,7 +464,7 @@ proptest! {
     }
 
     #[test]
-    fn who_asks_comes_back_with_each_request(
+    fn callers_round_trip(
         requests in proptest::collection::vec((request(), 0..4_u8), 1..8),
         together in 1..4_usize,
     ) {
@@ -483,12 +483,12 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
+    fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
         let _ = Entry::from_bytes(&bytes);
     }
 
     #[test]
-    fn no_damaged_entry_panics(which in 0..one_of_each().len(), at: proptest::sample::Index, byte: u8) {
+    fn corrupted_entry_does_not_panic(which in 0..one_of_each().len(), at: proptest::sample::Index, byte: u8) {
         let mut bytes = Entry { time: TimeMs(1), body: one_of_each().swap_remove(which) }.to_bytes();
         let at = at.index(bytes.len());
         bytes[at] = byte;

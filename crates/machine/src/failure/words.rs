@@ -361,7 +361,7 @@ mod tests {
     /// The expected file contains the first release's messages, and must never change. It omits failures that only
     /// later levels report.
     #[test]
-    fn the_words_of_level_1_are_those_of_the_first_release() {
+    fn level_1_messages_match_first_release() {
         let lines = of_level_1().into_iter();
         let lines = lines.map(|cause| format!("{}: {cause}\n", cause.code().name()));
         let lines: Vec<String> = lines.collect();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn later_levels_say_more() {
+    fn later_levels_add_detail() {
         let claim = Claim {
             session: SessionId(7),
             sequence: Sequence(2),
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_goes_from_node_to_node_as_data_and_as_words() {
+    fn both_failure_forms_round_trip() {
         for cause in of_level_1() {
             let told = Failure::new(cause.code(), cause.to_string());
             let known = Failure::from(cause);
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_and_the_rest_is_not() {
+    fn only_long_messages_are_truncated() {
         let long = "x".repeat(1000);
         let text = long.clone();
         let said = unconverted(NoRow::Said { text });

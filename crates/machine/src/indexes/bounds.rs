@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_finds_what_its_bounds_want() {
+    fn scan_returns_rows_within_bounds() {
         for (wanted, rows) in [
             ("{}", Some(&[0, 1, 2, 3, 4, 5, 6, 7][..])),
             (r#"{"equals":"Ada"}"#, Some(&[3, 4, 5])),
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_goes_on_behind_a_place_that_it_gave() {
+    fn scan_resumes_from_returned_position() {
         let places = places();
         let wanted = br#"{"equals":"Ada"}"#;
         assert_eq!(row_key(&places[4]), [4]);

@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_without_one_of_the_values_may_be_like_others() {
+    fn missing_value_is_exempt_from_uniqueness() {
         let index = TableIndex {
             name: "owner".into(),
             table: "accounts".into(),

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn one_value_has_one_place_however_it_is_written() {
+    fn equal_values_have_equal_encodings() {
         for same in [
             &["0", "-0", "0.00", "0e5", "0e99999999999999999999"][..],
             &["100", "1e2", "1E+2", "100.0", "0.1e3", "10000e-2"],
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_has_no_place_of_its_own() {
+    fn oversized_values_are_not_exact() {
         let text = |bytes: usize| format!("\"{}\"", "a".repeat(bytes));
         let is_told = |value: &str| put(Some(value.as_bytes()), &mut Vec::new());
         assert!(is_told(&text(limits::INDEXED_TEXT_BYTES_MAX)));
@@ -249,13 +249,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_are_in_the_order_of_what_they_are(a: i64, b: i64, c in -1e9_f64..1e9, d in -1e9_f64..1e9) {
+        fn encoding_preserves_numeric_order(a: i64, b: i64, c in -1e9_f64..1e9, d in -1e9_f64..1e9) {
             prop_assert_eq!(a.cmp(&b), bytes(&a.to_string()).cmp(&bytes(&b.to_string())));
             prop_assert_eq!(c.partial_cmp(&d), Some(bytes(&format!("{c:?}")).cmp(&bytes(&format!("{d:?}")))));
         }
 
         #[test]
-        fn no_text_panics(text in "\\PC{0,20}", number in "-?[0-9.eE+-]{0,12}") {
+        fn arbitrary_input_does_not_panic(text in "\\PC{0,20}", number in "-?[0-9.eE+-]{0,12}") {
             bytes(&text);
             bytes(&number);
             alike(text.as_bytes());

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_come_from_the_other_document_and_the_rest_stays() {
+    fn only_selected_fields_are_copied() {
         for (document, other, fields, expected) in [
             (
                 Some(r#"{"a":1,"b":2}"#),
@@ -183,7 +183,7 @@ mod tests {
     proptest! {
         /// Splitting a document and merging the parts restores it, whichever fields it has.
         #[test]
-        fn fields_that_left_come_back(document in document(), nested in any::<bool>()) {
+        fn split_fields_round_trip(document in document(), nested in any::<bool>()) {
             let fields: &[&str] = if nested { &["/a/b", "/c"] } else { &["/a"] };
             let part = made(None, Some(&document), fields).unwrap();
             let rest = made(Some(&document), None, fields).unwrap();

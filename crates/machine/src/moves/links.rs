@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pair_is_found_by_either_of_its_keys_and_by_no_other() {
+    fn link_is_found_only_by_its_keys() {
         let pair = Pair {
             number: 3,
             old: Bytes::from_static(b"ada"),

@@ -129,7 +129,7 @@ mod tests {
     proptest! {
         /// In `steps`, `None` discards the lowest reply, and `Some` inserts a reply for that sequence number.
         #[test]
-        fn replies_are_what_a_map_says_and_have_its_bytes(
+        fn replies_behave_and_encode_like_map(
             steps in proptest::collection::vec(proptest::option::weighted(0.6, 0_u64..200), 0..400),
         ) {
             let (mut replies, mut naive) = (Replies::default(), BTreeMap::new());
@@ -157,7 +157,7 @@ mod tests {
 
         /// After the level is raised, one session can contain replies both with and without hashes.
         #[test]
-        fn hashes_are_read_as_they_were_written(hashes in proptest::collection::vec(any::<Option<u64>>(), 0..40)) {
+        fn optional_hashes_round_trip(hashes in proptest::collection::vec(any::<Option<u64>>(), 0..40)) {
             let mut replies = Replies::default();
             for (at, hash) in (1..).zip(hashes) {
                 replies.insert(Sequence(at), reply(at), hash.map(RequestHash));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_long_window_took_is_given_back() {
+    fn excess_capacity_is_released() {
         let mut replies = Replies::default();
         (0..4096).for_each(|at| replies.insert(Sequence(at), reply(at), None));
         let most = replies.0.capacity();

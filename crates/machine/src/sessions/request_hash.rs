@@ -20,7 +20,7 @@ mod tests {
 
     /// The hash is stored in snapshots, so it must be the same in every release.
     #[test]
-    fn every_part_counts_and_the_number_stays() {
+    fn hash_is_stable_and_covers_all_fields() {
         let hash = RequestHash::of("ledger", "open", b"{}");
         for other in [
             RequestHash::of("ledge", "ropen", b"{}"),

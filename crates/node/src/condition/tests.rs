@@ -56,7 +56,7 @@ fn ending(before: u64, now: u64) -> Option<Ending> {
 }
 
 #[test]
-fn a_node_without_room_is_to_be_started_again_even_if_there_is_room_by_then() {
+fn full_disk_causes_restart_even_if_freed() {
     let stops = |ending: Option<Ending>| ending == Some(Ending::Stop("a write failed".to_owned()));
     assert!(stops(ending(u64::MAX, DISK_START_BYTES_MIN)));
     for (before, now) in [

@@ -85,7 +85,7 @@ async fn start(directory: &Path) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_taken_in_one_reign_is_not_proposed_in_another() {
+async fn requests_from_earlier_term_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
     let first = node.handle.group.reign().unwrap();
@@ -109,7 +109,7 @@ async fn what_was_taken_in_one_reign_is_not_proposed_in_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_given_together_come_into_few_entries_in_their_order() {
+async fn ordered_requests_are_batched_in_order() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
     let requests = (0..1000).map(request).collect();
@@ -130,7 +130,7 @@ async fn requests_given_together_come_into_few_entries_in_their_order() {
 }
 
 #[test]
-fn an_entry_holds_so_many_requests_of_so_many_bytes() {
+fn entry_respects_count_and_size_limits() {
     let fit = |length: usize, count: usize| how_many_fit(std::iter::repeat_n((1, length), count));
     let most = log_limits::ENTRY_COMMANDS_MAX;
     assert_eq!(fit(10, most), most);
@@ -144,7 +144,7 @@ fn an_entry_holds_so_many_requests_of_so_many_bytes() {
 }
 
 #[test]
-fn the_largest_request_makes_an_entry_that_may_be() {
+fn largest_request_fits_in_an_entry() {
     let request = machine::Request {
         caller: None,
         claim: Some(machine::Claim {
@@ -175,7 +175,7 @@ fn admitted(admission: &Admission, bytes: usize, count: usize) -> (usize, Vec<Su
 }
 
 #[test]
-fn requests_that_wait_are_bounded_in_number_and_bytes_and_leave_their_places_behind() {
+fn admission_bounds_queue_and_releases_permits() {
     let admission = Admission::default();
     let (count, waiting) = admitted(&admission, 0, REQUESTS_WAITING_MAX + 1);
     assert_eq!(count, REQUESTS_WAITING_MAX);
@@ -198,7 +198,7 @@ fn requests_that_wait_are_bounded_in_number_and_bytes_and_leave_their_places_beh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_come_together_lie_in_one_entry_and_have_their_own_replies() {
+async fn batched_requests_share_one_entry() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
     let requests: Vec<Request> = (0..TOGETHER_COMMANDS_MAX).map(request).collect();

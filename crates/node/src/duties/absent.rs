@@ -31,7 +31,7 @@ mod tests {
     use crate::limits::ABSENT_AFTER;
 
     #[test]
-    fn a_voter_is_absent_once_it_was_silent_all_the_time() {
+    fn voter_is_absent_after_continuous_silence() {
         let member = |node, alive| MemberView {
             node: NodeId(node),
             voter: true,

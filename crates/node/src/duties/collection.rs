@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_let_go_as_long_as_a_member_has_another_binary() {
+    fn mixed_binary_versions_block_collection() {
         let node = |nonce: u64, binary: &str| Node {
             nonce,
             name: String::new(),

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_rises_once_every_member_has_known_the_next_one_for_long() {
+    fn level_rises_after_sustained_support() {
         let mut levels = Levels::default();
         let mut due = |registered, reported, now| due_at(&mut levels, 1, (registered, reported), now);
         let nearly = RAISE_LEVEL_AFTER - Duration::from_millis(1);

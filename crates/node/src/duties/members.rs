@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_the_place_of_a_voter_of_its_name_once_that_is_gone_for_long() {
+    fn same_name_replaces_voter_after_delay() {
         let facts = Facts {
             applied: Index(1000),
             catalog: catalog().into(),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_voters_go_where_more_of_the_others_may_fail_then() {
+    fn dead_voters_are_removed_if_tolerance_improves() {
         let of = |voters: u64| Catalog {
             voters: (1..=voters).map(NodeId).collect(),
             ..catalog()

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_segments_go_as_long_as_enough_bytes_are_left() {
+    fn size_limit_trims_oldest_segments() {
         for (bytes, start) in [
             (1, Some(40)),
             (100, Some(40)),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_go_whose_last_event_is_older() {
+    fn age_limit_trims_expired_segments() {
         for (now, start) in [
             (15, None),
             (40, Some(10)),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_trimmed_already_does_not_count() {
+    fn trimmed_segments_are_not_counted() {
         // Two segments are trimmed but their files still exist, so three segments count.
         assert_eq!(kept(Some(300), None, &extent(20, 5), 0), None);
         assert_eq!(kept(Some(200), None, &extent(20, 5), 0), Some(30));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_cluster_has_set_comes_before_the_flags_of_whoever_leads() {
+    fn cluster_settings_override_node_flags() {
         let flags = Retention {
             bytes: Some(5),
             age: Some(Duration::from_secs(7200)),
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_goes_by_its_own_configs() {
+    fn topic_uses_its_own_retention_config() {
         let start = |name: &str, value: &str, now_s: u64| {
             let configs = [(name.to_owned(), value.to_owned())].into();
             partition_start(
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_partition_begins_later_within_its_one_segment_now_and_then() {
+    fn slow_partition_is_trimmed_within_segment() {
         const DAY_MS: u64 = 24 * 3600 * 1000;
         // One record per day, with a retention of seven days.
         let near = |time: TimeMs| Some(Offset(time.0.div_ceil(DAY_MS)));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn both_limits_hold_at_once() {
+    fn size_and_age_limits_both_apply() {
         assert_eq!(kept(Some(300), Some(25), &extent(0, 5), 15), Some(20));
         assert_eq!(kept(Some(300), Some(5), &extent(0, 5), 40), Some(30));
         assert_eq!(kept(None, None, &extent(0, 5), 1000), None);

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_outlives_a_restart_and_one_of_others_ends_with_theirs() {
+    fn own_hold_persists_and_inherited_hold_ends() {
         let holds = |looks: &[(bool, bool)]| {
             let mut registration = Registration {
                 register: register(),

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn another_cluster_serves_if_it_took_over_and_did_not_give_back() {
+    fn successor_serves_unless_it_handed_back() {
         let own = "7".to_owned();
         for (served_by, other, predecessors, answer) in [
             (ServedBy::Itself, None, vec![], Answer::ServesNot),

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_snapshot_waits_for_half_its_size_and_a_small_one_for_what_was_asked() {
+    fn snapshot_interval_grows_with_snapshot_size() {
         assert_eq!(log_before_the_next(1, SNAPSHOT_LARGE_BYTES - 1), 1);
         assert_eq!(log_before_the_next(1, SNAPSHOT_LARGE_BYTES), SNAPSHOT_LARGE_BYTES / 2);
         assert_eq!(log_before_the_next(256 << 20, 3 << 30), 3 << 29);

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_entries_are_known_and_older_ones_are_not_taken_for_them() {
+    fn overwritten_times_are_not_misattributed() {
         let entries = Entries::default();
         let at = |milliseconds| Moment(Duration::from_millis(milliseconds));
         entries.note(Index(7), Stage::Appended, at(3));

@@ -99,7 +99,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_peer_is_lost_when_it_stays_silent_and_not_for_one_late_answer() {
+    fn peer_is_lost_only_after_sustained_silence() {
         let all = PeersMeasures::default();
         let at = |milliseconds| Moment(Duration::from_millis(milliseconds));
         let peer = all.of(NodeId(2), at(3000));

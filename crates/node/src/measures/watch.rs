@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_of_leader_is_told_once() {
+    fn each_leader_change_is_reported_once() {
         let me = NodeId(1);
         let course = [
             seen(None, 0, false),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn elections_are_counted_for_a_while() {
+    fn elections_are_counted_within_window() {
         let elections = Elections::default();
         for _ in 0..=ELECTIONS_MAX {
             elections.note(Moment::default());
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_told_when_they_differ() {
+    fn membership_change_is_reported() {
         let mut now = Seen::default();
         now.learners.insert(NodeId(3));
         assert_eq!(Seen::default().news(&now, NodeId(1)), [News::Members]);

@@ -105,7 +105,7 @@ mod tests {
     use crate::peer::connect;
 
     #[tokio::test]
-    async fn a_node_knows_itself_and_refuses_itself_and_others() {
+    async fn rejects_callers_and_detects_self_connection() {
         let environment = real::environment();
         let listener = environment.network.bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().to_string();

@@ -352,14 +352,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_comes_back() {
+    async fn frame_round_trips() {
         let bytes = bytes_of(&frame());
         assert_eq!(read(&mut &bytes[..]).await.unwrap(), Some(frame()));
         assert_eq!(read(&mut &b""[..]).await.unwrap(), None);
     }
 
     #[tokio::test]
-    async fn a_frame_for_another_group_is_refused() {
+    async fn frame_for_other_group_is_rejected() {
         let other = Frame {
             id: (1 << ID_BITS) | 7,
             ..frame()
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn any_flipped_bit_and_any_cut_is_an_error() {
+    async fn corrupt_or_truncated_frame_is_rejected() {
         let bytes = bytes_of(&frame());
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_largest_frame_comes_back_and_one_byte_more_is_refused() {
+    async fn frame_size_limit_is_exact() {
         let body = PEER_FRAME_BYTES_MAX + 4 - HEADER_BYTES;
         let largest = Frame {
             body: vec![7; body].into(),
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_length_past_the_limit_is_refused_before_anything_is_read() {
+    async fn oversized_length_is_rejected_before_reading() {
         let mut bytes = bytes_of(&frame());
         bytes[..4].copy_from_slice(&u32::MAX.to_le_bytes());
         let error = read(&mut &bytes[..]).await.unwrap_err();

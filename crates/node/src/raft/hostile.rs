@@ -82,7 +82,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn appends_are_read(bytes in hostile(vec![append()])) {
+    fn fuzz_append_request_decoder(bytes in hostile(vec![append()])) {
         let bytes = Bytes::from(bytes);
         let (decoded, peak) = peak_bytes(|| decode_append(&bytes));
         prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn answers_to_appends_are_read(bytes in hostile(answers())) {
+    fn fuzz_append_response_decoder(bytes in hostile(answers())) {
         if let Ok(answer) = decode_append_answer(&bytes) {
             let again = encode_append_answer(&answer);
             let twice = decode_append_answer(&again).expect("what was written is read");
@@ -103,7 +103,7 @@ proptest! {
     }
 
     #[test]
-    fn votes_and_handovers_are_read(bytes in hostile(votes())) {
+    fn fuzz_vote_and_transfer_decoders(bytes in hostile(votes())) {
         if let Ok(request) = decode_vote(&bytes) {
             let again = encode_vote(&request);
             prop_assert_eq!(encode_vote(&decode_vote(&again).expect("read")), again);
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn records_of_the_log_are_read(payload in hostile(records()), index in 0..3_u64, kind in 0..5_u8) {
+    fn fuzz_log_record_decoder(payload in hostile(records()), index in 0..3_u64, kind in 0..5_u8) {
         let record = Record {
             index: Index(index),
             term: Term(1),

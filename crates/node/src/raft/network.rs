@@ -368,7 +368,7 @@ mod tests {
     /// openraft treats the returned vote as confirmation that this node is still the leader, and serves reads on that
     /// basis.
     #[tokio::test]
-    async fn a_node_that_has_the_offered_snapshot_from_another_leader_is_taken_at_its_vote() {
+    async fn snapshot_response_contains_peers_actual_vote() {
         let environment = real::environment();
         let (old, new) = (
             VoteOf::<Types>::new_committed(1, 1),

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn past_its_limit_it_keeps_only_how_far_the_entries_go() {
+    fn entry_limit_overflows_into_log_range() {
         let mut waiting = Waiting::default();
         let most = APPLY_QUEUE_ENTRIES_MAX as u64;
         (1..=most + 100_000).for_each(|index| waiting.push(blank(index)));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn past_its_bytes_it_keeps_only_how_far_the_entries_go() {
+    fn byte_limit_overflows_into_log_range() {
         let entry = |index| Committed {
             what: What::Machine(vec![0; 1 << 20].into()),
             ..blank(index)
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_given_out_piece_by_piece_and_in_order_with_what_follows() {
+    fn log_range_is_split_and_ordered() {
         let mut waiting = Waiting::default();
         waiting.items.push_back(Item::InLog(Index(5), Index(12)));
         waiting.push(blank(13));

@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_format_1_stay_as_they_are() {
+    fn format_1_encoding_is_stable() {
         let recording = recording(vec![entry(6, 1)]);
         let bytes = recording.to_file().unwrap();
         let (content, _) = bytes.split_at(bytes.len() - 4);
@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_sent_a_command_is_part_of_it() {
+    fn callers_round_trip() {
         let mut called = entry(7, 1);
         called.requests[0].caller = Some(Arc::new(Caller::named("ada")));
         let recording = recording(vec![entry(6, 1), called]);
@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_recording_says_is_refused_though_its_checksum_is_right() {
+    fn inconsistent_recording_is_rejected() {
         for (entries, is_right) in [
             (vec![entry(6, 1), entry(7, 1)], true),
             (vec![entry(5, 1)], false),
@@ -600,7 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_past_its_limit_is_not_written() {
+    fn oversized_recording_is_not_written() {
         assert!(check_size(RECORDING_BYTES_MAX).is_ok());
         let error = check_size(RECORDING_BYTES_MAX + 1).unwrap_err().to_string();
         assert!(error.contains("record fewer entries"), "{error}");

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_seen_and_nothing_is_touched() {
+    fn writes_never_reach_underlying_disk() {
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         std::fs::write(at("kept"), b"0123456789").unwrap();
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_is_held_is_respected() {
+    fn underlying_lock_is_respected() {
         let directory = tempfile::tempdir().unwrap();
         let (path, real): (_, Arc<dyn Disk>) = (directory.path().join("lock"), Arc::new(RealDisk));
         let disk = Untouched::new(real.clone());

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_earlier_release_left_open_is_closed_once() {
+    fn legacy_permissions_are_restricted_once() {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
         let files = [data.join("identity"), data.join("log/1.log")];

@@ -74,7 +74,7 @@ async fn transformed(member: &Member, consistency: Consistency) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_module_of_a_version_that_was_let_go_is_deleted_everywhere() {
+async fn retired_version_module_is_deleted_everywhere() {
     let mut world = World::new();
     let later = Arc::new(AtomicU64::new(0));
     world.environment.clock = Arc::new(Later {

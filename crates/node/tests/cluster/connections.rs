@@ -28,7 +28,7 @@ fn hello() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_past_the_limit_of_the_peer_port_waits_for_its_turn() {
+async fn peer_connection_over_limit_waits() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let connect = async || {
@@ -62,7 +62,7 @@ async fn a_connection_past_the_limit_of_the_peer_port_waits_for_its_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_says_nothing_cannot_take_all_places_of_the_peer_port() {
+async fn silent_host_cannot_exhaust_peer_port() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let mut silent = Vec::new();
@@ -98,7 +98,7 @@ impl Network for Counted {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_down_is_not_called_as_fast_as_the_machine_can() {
+async fn reconnects_to_down_peer_back_off() {
     let mut world = World::new();
     let failed = Arc::new(AtomicU64::new(0));
     world.environment.network = Arc::new(Counted {

@@ -70,7 +70,7 @@ fn replayed(world: &World, directory: &Path) -> Vec<Proof> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_runs_is_replayed_to_the_digest_that_it_names() {
+async fn copy_of_running_node_replays_to_same_digest() {
     let world = World::new();
     let (a, mark) = lived(&world).await;
     let whole = world.data("whole");
@@ -129,7 +129,7 @@ async fn a_node_that_runs_is_replayed_to_the_digest_that_it_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_to_a_copy_is_said_to_be_a_copys_with_the_file() {
+async fn corrupt_copy_error_names_the_file() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     let place = world.data("copy");
@@ -165,7 +165,7 @@ async fn damage_to_a_copy_is_said_to_be_a_copys_with_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_copies_at_a_time_and_what_was_purged_is_refused_by_name() {
+async fn concurrent_copy_and_purged_entries_are_rejected() {
     let world = eager();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -221,7 +221,7 @@ async fn refused(copy: impl Future<Output = Result<LogCopy, Error>>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_no_node_would_send_is_refused_and_leaves_no_copy() {
+async fn malformed_copy_data_is_rejected() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     let cluster = &*a.cluster;

@@ -31,7 +31,7 @@ fn flip(path: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_is_damaged_is_rebuilt_from_the_nodes_own_log_or_snapshot() {
+async fn corrupt_state_is_rebuilt_from_local_data() {
     let world = World::new();
     let [a, b, mut c] = world.three(20).await;
     for round in 0..2 {
@@ -68,7 +68,7 @@ async fn a_state_that_is_damaged_is_rebuilt_from_the_nodes_own_log_or_snapshot()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_lost_rows_without_a_trace_is_found_by_the_scan_and_taken_from_the_others() {
+async fn scan_detects_silent_corruption_and_rebuilds() {
     use machine::{Row, Shape, TableId};
     use store::state::{Backend, FjallBackend, FjallOptions};
     let mut world = World::new();
@@ -101,7 +101,7 @@ async fn a_state_that_lost_rows_without_a_trace_is_found_by_the_scan_and_taken_f
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_is_damaged_stops_the_node_until_it_is_told_to_take_everything_from_the_others() {
+async fn corrupt_log_requires_ordered_rebuild() {
     let world = World::new();
     let [a, b, c] = world.three(30).await;
     stop(c).await;
@@ -129,7 +129,7 @@ async fn a_log_that_is_damaged_stops_the_node_until_it_is_told_to_take_everythin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_has_lost_its_end_stops_the_node_too() {
+async fn truncated_log_prevents_start() {
     let world = World::new();
     let [a, b, c] = world.three(3).await;
     stop(c).await;
@@ -164,7 +164,7 @@ async fn a_log_that_has_lost_its_end_stops_the_node_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_read_what_it_rebuilds_gives_up() {
+async fn repeatedly_failing_rebuild_gives_up() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -181,7 +181,7 @@ async fn a_node_that_cannot_read_what_it_rebuilds_gives_up() {
 
 /// The leader knows that the node acknowledged entries after the snapshot, and must send those entries again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_takes_everything_from_a_snapshot_older_than_what_it_had_confirmed() {
+async fn rebuild_from_older_snapshot_catches_up() {
     let world = World::new();
     let [a, b, c] = world.three(3).await;
     for member in [&a, &b] {
@@ -203,7 +203,7 @@ async fn a_node_takes_everything_from_a_snapshot_older_than_what_it_had_confirme
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_rebuilt_is_not_judged_by_what_it_said_before() {
+async fn rebuilt_node_ignores_its_old_digest() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
@@ -232,7 +232,7 @@ async fn a_node_that_was_rebuilt_is_not_judged_by_what_it_said_before() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_is_damaged_is_made_anew_and_the_node_goes_on() {
+async fn corrupt_snapshot_is_recreated() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -248,7 +248,7 @@ async fn a_snapshot_that_is_damaged_is_made_anew_and_the_node_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_went_another_way_is_found_by_comparison_and_rebuilt() {
+async fn diverged_node_is_detected_and_rebuilt() {
     let mut world = World::new();
     world.upkeep.scan_interval = std::time::Duration::from_millis(300);
     let a = world.start("a", &[1], None).await;
@@ -270,7 +270,7 @@ async fn a_node_that_went_another_way_is_found_by_comparison_and_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_differ_without_a_majority_are_named() {
+async fn divergence_without_majority_is_reported() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let b = world.start_liar("b", &a.peer).await;

@@ -196,7 +196,7 @@ const WAYS_OUT: [&str; 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_damage_to_every_file_ends_in_a_whole_node_or_in_what_to_do() {
+async fn any_file_corruption_recovers_or_reports_remedy() {
     let mut world = World::new();
     // Small segments keep the per-case copy cheap.
     world.log = LogOptions {

@@ -96,7 +96,7 @@ async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_are_refused_while_the_disk_is_full_and_taken_again_once_there_is_room() {
+async fn full_disk_rejects_writes_until_space_is_freed() {
     let mut world = World::new();
     let (free, _) = tighten(&mut world, u64::MAX);
     let a = world.start("a", &[1], None).await;
@@ -127,7 +127,7 @@ async fn writes_are_refused_while_the_disk_is_full_and_taken_again_once_there_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_waits_can_be_aborted_while_no_disk_has_room_for_anything_else() {
+async fn change_can_be_aborted_on_full_disks() {
     let mut world = World::new();
     let (free, asked) = tighten(&mut world, u64::MAX);
     let [a, b, c] = world.three_of(&[1]).await;
@@ -167,7 +167,7 @@ async fn a_change_that_waits_can_be_aborted_while_no_disk_has_room_for_anything_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_without_room_lets_the_others_go_on_and_catches_up_once_it_has_some() {
+async fn full_follower_catches_up_after_space_is_freed() {
     let mut world = World::new();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
@@ -195,7 +195,7 @@ async fn a_follower_without_room_lets_the_others_go_on_and_catches_up_once_it_ha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_starts_on_a_full_disk_waits_until_there_is_room() {
+async fn startup_waits_for_free_space() {
     let mut world = World::new();
     let (free, asked) = tighten(&mut world, 0);
     let (start, room) = (world.start("a", &[1], None), async {
@@ -213,7 +213,7 @@ async fn a_node_that_starts_on_a_full_disk_waits_until_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_without_room_takes_no_snapshot_until_it_has_some() {
+async fn full_follower_defers_snapshot_download() {
     let mut world = eager();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;

@@ -38,7 +38,7 @@ async fn refusal(world: &World, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_without_its_log_is_refused_until_it_is_told_what_to_do() {
+async fn voter_without_log_requires_rebuild() {
     let world = World::new();
     let [a, b, mut c] = world.three(5).await;
     let everything = ["log", "state", "streams", "snapshots"];
@@ -68,7 +68,7 @@ async fn a_voter_without_its_log_is_refused_until_it_is_told_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_follows_from_the_log_is_rebuilt_even_where_the_log_was_purged() {
+async fn derived_data_is_rebuilt_despite_purged_log() {
     let mut world = World::new();
     world.upkeep.snapshot_log_bytes = 1;
     world.upkeep.log_keep_entries = 0;
@@ -93,7 +93,7 @@ async fn what_follows_from_the_log_is_rebuilt_even_where_the_log_was_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_that_has_lost_its_data_does_not_found_its_cluster_again() {
+async fn founder_without_data_does_not_bootstrap_again() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -118,7 +118,7 @@ async fn a_founder_that_has_lost_its_data_does_not_found_its_cluster_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_without_an_identity_is_refused_and_left_as_it_is() {
+async fn log_without_identity_is_rejected_and_preserved() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     stop(a).await;
@@ -146,7 +146,7 @@ async fn interrupted_restore_does_not_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_start_that_was_cut_off_is_begun_again() {
+async fn interrupted_first_start_is_retried() {
     let world = World::new();
     let disk = &*world.environment.disk;
     let owner = |cluster, node| store::log::Identity {
@@ -186,7 +186,7 @@ async fn a_first_start_that_was_cut_off_is_begun_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_told_to_join_itself_says_so_and_one_that_has_a_cluster_goes_on() {
+async fn joining_self_fails_only_on_first_start() {
     let world = World::new();
     let started = world.try_start("a", &[1], Some(ITSELF)).await;
     let text = started.err().expect("it does not start").to_string();
@@ -214,7 +214,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_a_node_that_runs_is_refused_and_one_that_runs_is_reported() {
+async fn duplicate_node_is_rejected_or_reported() {
     let world = World::new();
     let [a, b, c] = world.three(3).await;
     stop(c).await;

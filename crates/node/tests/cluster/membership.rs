@@ -9,7 +9,7 @@ use machine::{Body, Catalog, Consistency, Decision, PlanMembers, Role, Status, c
 use crate::world::{PATIENCE, World, stop, total};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_join_catch_up_vote_and_hold_the_same() {
+async fn joined_nodes_catch_up_and_agree() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -35,7 +35,7 @@ async fn nodes_join_catch_up_vote_and_hold_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_comes_back_with_what_it_had_and_what_it_missed() {
+async fn restarted_node_catches_up() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
@@ -73,7 +73,7 @@ async fn a_node_comes_back_with_what_it_had_and_what_it_missed() {
 /// The restarted node cannot be elected because it missed entries, and registering its new address requires its own
 /// vote. The remaining node must therefore contact it at the address that it announces.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_comes_back_elsewhere_completes_the_majority() {
+async fn node_at_new_address_restores_quorum() {
     let world = World::new();
     let [a, b, c] = world.three(1).await;
     let left = c.peer.clone();
@@ -91,7 +91,7 @@ async fn a_node_that_comes_back_elsewhere_completes_the_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_waits_for_every_voter_and_says_for_whom_and_why() {
+async fn change_reports_voter_that_blocks_it() {
     let world = World::new();
     let a = world.start("a", &[1, 2], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
@@ -123,7 +123,7 @@ async fn a_change_waits_for_every_voter_and_says_for_whom_and_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_the_version_in_force_parks_says_why_and_goes_on_once_it_has_it() {
+async fn node_parks_until_it_has_active_version() {
     let world = World::new();
     let a = world.start("a", &[1, 2], None).await;
     let b = world.start("b", &[1, 2], Some(&a.peer)).await;
@@ -162,7 +162,7 @@ async fn a_node_without_the_version_in_force_parks_says_why_and_goes_on_once_it_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_on_the_peer_port_changes_nothing() {
+async fn garbage_on_peer_port_is_harmless() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let world = World::new();
     let a = world.start("a", &[1], None).await;
@@ -194,7 +194,7 @@ async fn a_stranger_on_the_peer_port_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_all_came_back_elsewhere_find_each_other_through_one_of_them() {
+async fn relocated_members_reconnect_through_one_seed() {
     let world = World::new();
     let [a, b, c] = world.three(3).await;
     let d = world.start("d", &[1], Some(&a.peer)).await;
@@ -221,7 +221,7 @@ async fn members_that_all_came_back_elsewhere_find_each_other_through_one_of_the
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_takes_the_place_of_a_lost_one_which_does_not_come_back_as_that() {
+async fn replaced_node_cannot_rejoin() {
     let world = World::new();
     let [a, b, c] = world.three(1).await;
     let lost = c.cluster.status().node;

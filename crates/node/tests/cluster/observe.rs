@@ -22,7 +22,7 @@ fn page_of(member: &Member) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_counts_every_command_that_it_applies() {
+async fn every_node_counts_applied_commands() {
     let world = World::new();
     let members = world.three(3).await;
     let [a, b, c] = &members;
@@ -37,7 +37,7 @@ async fn every_node_counts_every_command_that_it_applies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_when_an_entry_came_how_far_and_what_came_of_it() {
+async fn entry_stage_times_and_outcomes_are_recorded() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -88,7 +88,7 @@ async fn a_node_tells_when_an_entry_came_how_far_and_what_came_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_is_due_after_so_much_time_spent_on_entries_though_few_bytes_have_changed() {
+async fn apply_time_triggers_checkpoint() {
     let mut world = World::new();
     let passed = Arc::<AtomicU64>::default();
     world.environment.clock = Arc::new(Stepped {

@@ -5,7 +5,7 @@ use machine::{Body, Decision, Outcome, Request, SubmitError};
 use crate::world::{World, stop};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_has_the_leader_take_a_command_and_hears_what_came_of_it() {
+async fn follower_forwards_commands_to_leader() {
     let world = World::new();
     let members = world.three(1).await;
     let request = |application: &str| Request {

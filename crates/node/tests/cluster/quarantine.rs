@@ -46,7 +46,7 @@ fn poison(claim: Option<Claim>) -> Request {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_that_stopped_a_node_twice_parks_it_until_it_may_try_again() {
+async fn entry_that_crashes_twice_parks_node() {
     let world = World::new();
     let a = world.start_poisoned("a", None).await;
     let change = world.plan(&[&a], 1).await;
@@ -87,7 +87,7 @@ async fn an_entry_that_stopped_a_node_twice_parks_it_until_it_may_try_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fault_that_does_not_come_back_is_forgotten_once_its_entry_is_applied() {
+async fn transient_fault_is_cleared_after_apply() {
     let world = World::new();
     let a = world.start_poisoned("a", None).await;
     let change = world.plan(&[&a], 1).await;
@@ -171,7 +171,7 @@ fn skipped_outcome(outcome: &Outcome) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_at_which_every_node_fails_is_skipped_by_all_of_them_and_by_replay() {
+async fn poison_entry_is_skipped_everywhere_and_in_replay() {
     let world = World::new();
     let a = world.start_poisoned("a", None).await;
     let b = world.start_poisoned("b", Some(&a.peer)).await;
@@ -232,7 +232,7 @@ async fn an_entry_at_which_every_node_fails_is_skipped_by_all_of_them_and_by_rep
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_applied_what_is_skipped_is_rebuilt_from_one_that_did_not() {
+async fn node_that_applied_skipped_entry_is_rebuilt() {
     let world = World::new();
     let c = world.start("c", &[1], None).await;
     let a = world.start_poisoned("a", Some(&c.peer)).await;
@@ -270,7 +270,7 @@ async fn a_node_that_applied_what_is_skipped_is_rebuilt_from_one_that_did_not() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_entry_that_fails_soon_behind_a_skipped_one_is_skipped_too() {
+async fn second_poison_entry_is_also_skipped() {
     let world = World::new();
     let a = world.start_poisoned("a", None).await;
     let change = world.plan(&[&a], 1).await;

@@ -22,7 +22,7 @@ async fn collect(world: &World, name: &str) -> Survivor {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_five_go_on_and_a_lost_one_that_comes_back_ends() {
+async fn recovery_from_two_of_five_excludes_lost_nodes() {
     let world = World::new();
     let [a, b, c] = world.three(3).await;
     let d = world.start("d", &[1], Some(&a.peer)).await;

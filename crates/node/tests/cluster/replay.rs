@@ -94,7 +94,7 @@ pub async fn lived(world: &World) -> (Member, Index) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replay_comes_to_what_production_came_to_and_touches_nothing() {
+async fn replay_matches_production_and_writes_nothing() {
     let world = World::new();
     let (a, mark) = lived(&world).await;
     assert_eq!(open(&world, "a").err(), Some(Error::InUse(world.data("a"))));
@@ -126,7 +126,7 @@ async fn replay_comes_to_what_production_came_to_and_touches_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_change_of_the_rules_is_found_at_its_entry_with_the_first_command_behind_it() {
+async fn replay_reports_switches_and_first_commands() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
@@ -199,7 +199,7 @@ fn stops(mut replay: Replay) -> (Index, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn code_that_answers_otherwise_is_found_out() {
+async fn replay_detects_divergent_code() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
@@ -218,7 +218,7 @@ async fn code_that_answers_otherwise_is_found_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_another_version_would_have_made_of_the_same_commands() {
+async fn what_if_replay_compares_another_version() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
@@ -301,7 +301,7 @@ fn trial(recording: &Recording, version: u32) -> (usize, usize, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recording_is_held_against_any_version_without_the_node() {
+async fn recording_tests_any_version_offline() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
@@ -365,7 +365,7 @@ async fn a_recording_is_held_against_any_version_without_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_went_back_by_itself_is_found_at_its_entry() {
+async fn replay_reports_automatic_revert() {
     let world = World::new();
     let a = world.start("a", &[1, 2], None).await;
     let installed = world.plan(&[&a], 1).await;
@@ -424,7 +424,7 @@ async fn a_change_that_went_back_by_itself_is_found_at_its_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_torn_end_of_the_log_is_read_past_and_left_as_it_is() {
+async fn replay_tolerates_torn_log_tail() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
@@ -456,7 +456,7 @@ async fn a_torn_end_of_the_log_is_read_past_and_left_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_has_lost_its_end_is_not_taken_for_all_there_was() {
+async fn replay_rejects_truncated_log() {
     let world = World::new();
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;

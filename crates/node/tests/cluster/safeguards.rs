@@ -26,7 +26,7 @@ async fn planned(world: &World, members: &[&Member], manifest: Manifest, safegua
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_confirms_is_taken_back_though_nobody_writes() {
+async fn unconfirmed_change_reverts_on_idle_cluster() {
     let world = World::new();
     let a = world.start("a", &[1, 2], None).await;
     let b = world.start("b", &[1, 2], Some(&a.peer)).await;
@@ -76,7 +76,7 @@ async fn blocked(world: &World, member: &Member, change: ChangeId, by: &str) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_on_which_the_program_fails_is_found_before_it_takes_over_and_fells_nobody() {
+async fn panicking_version_is_blocked_before_switch() {
     let world = World::new();
     let a = world.start_poisoned_later("a", None).await;
     let b = world.start_poisoned_later("b", Some(&a.peer)).await;
@@ -136,7 +136,7 @@ async fn a_version_on_which_the_program_fails_is_found_before_it_takes_over_and_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_is_an_hour_ahead_ends_no_deadline() {
+async fn leader_clock_skew_does_not_expire_deadline() {
     let mut world = World::new();
     let clock = world.environment.clock.clone();
     let ahead = [(); 3].map(|()| Arc::new(AtomicU64::new(0)));

@@ -27,7 +27,7 @@ pub async fn purged(world: &World, member: &Member, index: Index) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_missed_what_was_purged_and_one_that_joins_late_take_a_snapshot() {
+async fn lagging_and_new_nodes_install_snapshots() {
     let world = eager();
     let [a, b, c] = world.three(3).await;
     let missed = c.cluster.status().last;
@@ -62,7 +62,7 @@ async fn a_node_that_missed_what_was_purged_and_one_that_joins_late_take_a_snaps
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_node_with_a_purged_log_comes_back() {
+async fn single_node_restarts_with_purged_log() {
     let world = eager();
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
@@ -82,7 +82,7 @@ async fn a_single_node_with_a_purged_log_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_asks_is_answered_also_where_nothing_is_applied_yet_and_many_at_once() {
+async fn early_and_concurrent_maintenance_requests_complete() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let upkeep = a.node.upkeep();
@@ -120,7 +120,7 @@ async fn snapshot_behind(world: &World, member: &Member, index: Index) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replay_can_cross_a_change_for_as_long_as_that_may_take_room() {
+async fn replay_retention_spans_upgrade_within_size_limit() {
     let mut world = eager();
     world.upkeep.replay_keep_bytes = 1 << 30;
     let a = world.start("a", &[1, 2], None).await;

@@ -22,7 +22,7 @@ impl Application for Later {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timer_runs_once_after_the_leader_has_gone() {
+async fn timer_fires_once_after_leader_change() {
     let world = World::new();
     let registry = || Registry::new(vec![NativeApplication::new("adder", Version(1), Later)]);
     let a = world.try_start_with("a", registry(), None).await.expect("it starts");

@@ -12,7 +12,7 @@ async fn note(world: &World, members: &[&Member], node: NodeId, what: MemberNote
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_leads_once_it_was_asked_to_and_no_more_once_it_is_drained() {
+async fn leadership_follows_requests_and_drains() {
     let world = World::new();
     let members = world.three(1).await;
     let all: Vec<&Member> = members.iter().collect();
@@ -49,7 +49,7 @@ async fn a_member_leads_once_it_was_asked_to_and_no_more_once_it_is_drained() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_joins_to_follow_has_no_vote_whomever_it_asked() {
+async fn learner_joins_without_vote_via_any_member() {
     let world = World::new();
     let [a, b, c] = world.three(1).await;
     for (name, member) in [("learner-d", &a), ("learner-e", &b), ("learner-f", &c)] {

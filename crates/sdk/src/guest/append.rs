@@ -42,7 +42,7 @@ mod tests {
     use super::append;
 
     #[test]
-    fn it_appends_what_extend_from_slice_appends() {
+    fn matches_extend_from_slice() {
         let bytes: Vec<u8> = (0..200).collect();
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for len in 0..bytes.len() {

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_freed_block_is_handed_out_again() {
+    fn freed_block_is_reused() {
         let mut fixture = Fixture::new();
         let first = fixture.allocate(layout(100, 8));
         let second = fixture.allocate(layout(100, 8));
@@ -245,14 +245,14 @@ mod tests {
     }
 
     #[test]
-    fn a_block_stays_where_its_size_holds_the_new_length() {
+    fn resize_within_size_class_stays_in_place() {
         assert!(Arena::stays(layout(17, 1), 32));
         assert!(!Arena::stays(layout(17, 1), 33));
         assert!(!Arena::stays(layout(17, 1), usize::MAX));
     }
 
     #[test]
-    fn what_no_block_holds_is_refused() {
+    fn oversized_allocation_fails() {
         let mut fixture = Fixture::new();
         assert!(fixture.allocate(layout(64 << 20, 1)).addr() != 0);
         assert!(fixture.allocate(layout((64 << 20) + 1, 1)).is_null());

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_kept_up_to_a_limit_and_begin_anew_with_each_call() {
+    fn lines_are_truncated_and_reset_per_call() {
         log(format_args!("one {}", 1));
         log(format_args!("two"));
         assert_eq!(lines(), "one 1\ntwo\n");

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inputs_are_read_as_the_abi_says() {
+    fn inputs_are_decoded_per_abi() {
         let read = command(b"\x04\0open\x02\0{}").expect("a command");
         assert_eq!((read.name, read.version, read.payload), ("open", 2, &b"{}"[..]));
 
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_input_is_refused() {
+    fn truncated_input_is_rejected() {
         let whole = b"\x01\0t\x01\0\x02\0\x03\0\0\0key";
         for len in 0..whole.len() {
             assert!(migration(&whole[..len]).is_none(), "{len} bytes");
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_are_shown_in_order() {
+    fn pairs_are_visited_in_order() {
         let mut seen = Vec::new();
         let bytes = b"\x01\0\0\0a\x02\0\0\0{}\0\0\0\0\x01\0\0\x001";
         let end = pairs(bytes, &mut |key, document| seen.push((key.to_vec(), document.to_vec())));

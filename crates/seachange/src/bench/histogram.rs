@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_falls_into_a_bucket_close_to_it() {
+    fn bucket_error_is_bounded() {
         for us in (0..4096).chain([10_000, 123_456, 9_999_999, u64::MAX / 2]) {
             let edge = upper_edge(bucket_of(us));
             assert!(edge >= us && edge - us <= us / FINE, "{us} {edge}");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_those_of_what_was_counted() {
+    fn quantiles_match_recorded_values() {
         let mut histogram = Histogram::default();
         assert_eq!(histogram.quantile_us(0.5), 0);
         for us in 1..=1000 {

@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_snapshots_become_paths() {
+    fn only_snapshot_file_names_become_paths() {
         let to = Path::new("backup");
         assert_eq!(local(to, "snapshot").unwrap(), to.join("snapshot"));
         let segment = "streams/ledger.transfers/00000000000000000000.segment";

@@ -300,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_start_end_or_an_offset() {
+    fn target_parses_start_end_or_offset() {
         assert_eq!("start".parse(), Ok(Target::Start));
         assert_eq!("end".parse(), Ok(Target::End));
         assert_eq!("17".parse(), Ok(Target::At(17)));

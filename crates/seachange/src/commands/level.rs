@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_who_holds_the_next_level_back() {
+    fn description_lists_next_level_blockers() {
         let info = json!({
             "index": 9, "level": 1, "faults": ["it forgets tables"],
             "nodes": [{"node": 1, "name": "a", "binary": "0.1.0", "knows": 1}],

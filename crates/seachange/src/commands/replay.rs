@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn one_digest_that_differs_is_a_failure_that_names_it() {
+    fn digest_mismatch_fails_and_names_entry() {
         assert_eq!(told(vec![]), None);
         assert_eq!(told(vec![proof(5, 7)]), None);
         let error = told(vec![proof(5, 7), proof(6, 8), proof(7, 8)]).expect("they differ");
@@ -518,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_named_with_its_application() {
+    fn table_argument_requires_application() {
         assert!(table("ledger/accounts").is_ok_and(|it| it.application == "ledger" && it.table == "accounts"));
         for wrong in ["ledger", "/accounts", "ledger/", ""] {
             assert!(table(wrong).is_err(), "{wrong}");

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_before_the_next_character() {
+    fn prefix_upper_bound_increments_last_character() {
         for (prefix, end) in [
             ("a-1", Some("a-2")),
             ("\u{d7ff}", Some("\u{e000}")),

@@ -102,14 +102,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_and_written_alike() {
+    fn addresses_round_trip() {
         for text in ["127.0.0.1:7070", "[::1]:1", "localhost:0", "node-1.example.com:65535"] {
             assert_eq!(text.parse::<Address>().unwrap().to_string(), text);
         }
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_address_is_rejected() {
         for text in [
             "",
             ":1",

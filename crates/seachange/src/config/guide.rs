@@ -7,7 +7,7 @@ use clap::{Args, Command};
 use super::Flags;
 
 #[test]
-fn every_setting_has_a_row_in_the_guide_and_no_row_names_another() {
+fn settings_reference_matches_flags() {
     let guide = include_str!("../../../../docs/reference/settings.md");
     let first_cells = guide
         .lines()

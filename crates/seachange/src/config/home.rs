@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_leading_tilde_of_its_own_is_the_home_directory() {
+    fn only_leading_tilde_is_expanded() {
         let home = Some(Path::new("/people/ada"));
         for (path, expected) in [
             ("~/data", "/people/ada/data"),

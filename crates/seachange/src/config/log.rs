@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn common_names_of_levels_are_known() {
+    fn level_aliases_are_recognized() {
         check("", "info,LIBRARIES", &[]);
         check("info", "info,LIBRARIES", &[]);
         check("warning", "warn,LIBRARIES", &[]);

@@ -145,13 +145,13 @@ mod tests {
     }
 
     #[test]
-    fn ids_lead_back() {
+    fn transfer_ids_round_trip() {
         assert_eq!(parse_id(&transfer_id(7, 123)), Some((7, 123)));
         assert_eq!(parse_id("x"), None);
     }
 
     #[test]
-    fn what_is_embedded_is_ledger_1_and_2() {
+    fn embedded_packages_are_ledger_1_and_2() {
         for (package, version) in [(ledger_1(), 1), (ledger_2(), 2)] {
             let package = package.unwrap();
             assert_eq!(

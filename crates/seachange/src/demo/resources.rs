@@ -80,13 +80,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_lead_back() {
+    fn resource_ids_round_trip() {
         assert_eq!(parse_id(resource_id(123).as_bytes()), Some(123));
         assert_eq!(parse_id(b"\xff"), None);
     }
 
     #[test]
-    fn what_is_embedded_is_resources_1_and_2() {
+    fn embedded_packages_are_resources_1_and_2() {
         for (package, version) in [(resources_1(), 1), (resources_2(), 2)] {
             let manifest = package.unwrap().manifest;
             assert_eq!(

@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_is_named_and_a_healthy_node_is_not() {
+    fn each_cause_is_diagnosed() {
         assert_eq!(found(|_| {}), None);
         let (cause, text) = found(|node| node.fsync = times(0.123)).unwrap();
         assert_eq!(cause, Cause::Fsync);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_that_explains_the_others_is_the_one_named() {
+    fn root_cause_takes_precedence() {
         let slow_disk = found(|node| {
             node.fsync = times(0.2);
             node.append = times(0.5);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn few_and_old_times_are_no_evidence() {
+    fn few_or_old_samples_cause_no_finding() {
         let few = |node: &mut Checked| node.fsync = times(0.2).map(|times| Times { count: 5.0, ..times });
         assert_eq!(found(few), None, "one of five was slow");
         let old = |node: &mut Checked| {
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_far_away_is_remarked_on_and_no_trouble() {
+    fn distant_node_gets_remark_but_no_finding() {
         let mut node = healthy();
         node.heartbeat = times(0.09).map(|times| Times {
             p50_seconds: 0.08,
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn an_apply_of_seconds_is_never_passed_over() {
+    fn very_slow_apply_is_always_reported() {
         for (count, since_start, is_found) in [(100.0, true, true), (5.0, false, true), (5.0, true, false)] {
             let mut node = healthy();
             node.apply = times(4.4).map(|times| Times {

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_read_back_as_it_was_written() {
+    fn metrics_page_round_trips() {
         let times = measure::Histogram::seconds();
         (0..100).for_each(|_| times.time(Duration::from_micros(700)));
         let mut page = Page::default();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_sample_is_passed_over() {
+    fn malformed_lines_are_skipped() {
         let scrape = Scrape::read("# HELP a b\n\na\na{b} 1\na{b=\"c} 1\na{b=\"c\"} x\nd 1\n");
         assert_eq!(scrape.value("a", &[]), None);
         assert_eq!(scrape.value("d", &[]), Some(1.0));

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_schema_the_form_decides() {
+    fn types_are_inferred_without_schema() {
         for (cell, expected) in [
             ("66", Some("66")),
             ("-6.50", Some("-6.50")),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_says_what_a_cell_is() {
+    fn schema_determines_cell_types() {
         let types = Types::of_schema(&json!({
             "$ref": "#/$defs/Flight",
             "$defs": {

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_tells() {
+    fn format_is_detected_from_first_line() {
         for (line, format) in [
             (&b"{\"a\":1}\r\n"[..], Format::Ndjson),
             (b"[1,2]", Format::Ndjson),

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_become_objects_with_the_line_they_begin_on() {
+    fn rows_become_objects_with_line_numbers() {
         let (taken_for, rows) =
             read("date,delay,\"in, out\"\n2001/01/01,66.0,a\n\"two\nlines\",,\"\"\"b\"\"\"\n1,2\nx,3,y\n");
         assert_eq!(taken_for, "CSV with the columns date, delay, in, out");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_text_where_it_is_asked_for() {
+    fn text_columns_stay_strings() {
         let expected = Expected {
             text: vec!["zip".into()],
             ..Expected::default()
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_cannot_be_read_says_where() {
+    fn table_errors_include_location() {
         let open = format!("a,b\n1,2\n\"{}", "x,y\n".repeat(ROW_BYTES_MAX / 2));
         let error = read_as(open.as_bytes(), &Expected::default()).unwrap_err();
         assert!(

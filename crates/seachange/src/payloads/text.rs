@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_may_lie_across_pieces_and_what_comes_before_damage_is_given() {
+    fn split_characters_and_valid_prefix_are_returned() {
         assert_eq!(read("\u{feff}zwölf €\n".as_bytes()), ("zwölf €\n".into(), None));
         assert_eq!(read(b"\xef"), (String::new(), Some(no_text(0xef, 1).what)));
         assert_eq!(read(b"a\nb\xfcc"), ("a\nb".into(), Some(no_text(0xfc, 2).what)));

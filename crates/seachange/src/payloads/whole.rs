@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_lose_their_noughts_and_nothing_else_changes() {
+    fn only_zero_fractions_are_stripped() {
         check(
             r#"{"delay": 66.0, "x":[-7.00,1.05,1.0e3]}"#,
             r#"{"delay": 66, "x":[-7,1.05,1.0e3]}"#,

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn before_the_switch_it_shows_which_nodes_are_ready_and_what_it_waits_for() {
+    fn panel_shows_readiness_and_blockers_before_switch() {
         let mut record = record(Stage::Preparing);
         record.blockers.push(Blocker {
             node: Some(3),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_switch_it_counts_down_and_says_what_may_be_done() {
+    fn panel_shows_countdown_and_commands_after_switch() {
         let shown = lines(&record(Stage::Switched), 68_000, plain);
         assert_eq!(
             shown[1..],
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn of_one_that_has_ended_nothing_is_left() {
+    fn panel_is_empty_for_ended_change() {
         for stage in [Stage::Finalized, Stage::Aborted, Stage::Reverted] {
             assert!(lines(&record(stage), 0, plain).is_empty());
         }

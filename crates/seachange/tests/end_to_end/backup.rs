@@ -24,7 +24,7 @@ pub async fn until(environment: &Environment, what: &str, mut met: impl FnMut() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_taken_under_load_becomes_a_new_cluster_with_the_same_digest() {
+async fn backup_under_load_restores_same_digest() {
     let (cluster, environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("flights-1");
@@ -99,7 +99,7 @@ async fn a_backup_taken_under_load_becomes_a_new_cluster_with_the_same_digest() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_is_damaged_is_not_restored() {
+async fn damaged_backup_is_not_restored() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("flights-1");
@@ -127,7 +127,7 @@ async fn a_backup_that_is_damaged_is_not_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_node_is_not_waited_for_longer_than_was_said() {
+async fn frozen_node_times_out() {
     let (cluster, _) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let signal = |signal: &str| {

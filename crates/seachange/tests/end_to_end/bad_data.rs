@@ -46,7 +46,7 @@ async fn with_files() -> LocalCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_in_use_is_named() {
+async fn port_in_use_is_reported() {
     let (cluster, _environment) = cluster(1).await;
     let directory = tempfile::tempdir().unwrap();
     let (http, peer) = (cluster.nodes()[0].http(), cluster.nodes()[0].peer());
@@ -69,7 +69,7 @@ async fn a_port_in_use_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_in_use_is_refused_and_its_node_goes_on() {
+async fn directory_in_use_is_rejected() {
     let cluster = with_files().await;
     let given = serve(&cluster.nodes()[0].data(), &[]);
     assert_eq!(given.code, 1, "{given:?}");
@@ -79,7 +79,7 @@ async fn a_directory_in_use_is_refused_and_its_node_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_of_a_newer_format_is_refused_by_name_and_nothing_is_changed() {
+async fn newer_file_format_is_rejected_without_changes() {
     let mut cluster = with_files().await;
     cluster.stop_node(0).await.unwrap();
     let data = cluster.nodes()[0].data();
@@ -132,7 +132,7 @@ fn file_under(directory: &Path) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_of_another_node_or_cluster_is_refused() {
+async fn foreign_data_directory_is_rejected() {
     let mut one = with_files().await;
     let mut other = with_files().await;
     one.stop_node(0).await.unwrap();

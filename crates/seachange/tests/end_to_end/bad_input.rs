@@ -111,7 +111,7 @@ pub async fn http(unharmed: &Unharmed, method: &str, path: &str, body: &[u8]) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_or_cannot_be_read_is_named() {
+async fn unknown_names_and_malformed_payloads_are_reported() {
     let unharmed = Unharmed::new().await;
     let line = &unharmed.line;
     for (arguments, code) in [
@@ -142,7 +142,7 @@ async fn what_does_not_exist_or_cannot_be_read_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn http_requests_that_cannot_be_served_are_told_why() {
+async fn invalid_http_requests_get_problem_details() {
     let unharmed = Unharmed::new().await;
     let big = |bytes: usize| vec![b' '; bytes];
     let cases: [(&str, &str, Vec<u8>, u16, &str); 14] = [
@@ -246,7 +246,7 @@ fn last_code(answer: &[u8]) -> Option<Code> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn client_frames_past_their_limit_or_of_garbage_end_their_connection_only() {
+async fn malformed_client_frames_close_only_their_connection() {
     let unharmed = Unharmed::new().await;
     let frame_bytes = u32::try_from(limits::FRAME_BYTES_MAX).unwrap();
     let mut submit = Vec::new();
@@ -304,7 +304,7 @@ pub fn peer_hello(versions: (u16, u16), cluster: ClusterId) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_the_peer_port_ends_its_connection_only() {
+async fn malformed_peer_frames_close_only_their_connection() {
     let unharmed = Unharmed::new().await;
     let (address, environment) = (unharmed.peer(), &unharmed.environment);
     let random: Vec<u8> = (0..65_536_u32)
@@ -359,7 +359,7 @@ async fn garbage_on_the_peer_port_ends_its_connection_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_the_http_port_is_told_what_is_spoken_there() {
+async fn garbage_on_http_port_gets_4xx() {
     let unharmed = Unharmed::new().await;
     let long_head = format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(200_000));
     let many_headers = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(10_000));
@@ -386,7 +386,7 @@ async fn garbage_on_the_http_port_is_told_what_is_spoken_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_who_never_finish_their_heads_keep_nobody_waiting() {
+async fn slow_clients_do_not_block_others() {
     let unharmed = Unharmed::new().await;
     let mut slow = Vec::new();
     for n in 0..300 {
@@ -405,7 +405,7 @@ async fn many_who_never_finish_their_heads_keep_nobody_waiting() {
 }
 
 #[test]
-fn nobody_there_is_said_with_its_own_exit_code() {
+fn unreachable_node_exits_with_code_3() {
     let given = run(Command::new(program()).args([
         "get",
         "ledger",

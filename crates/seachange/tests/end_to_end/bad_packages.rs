@@ -49,7 +49,7 @@ fn text_of(path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_module_that_cannot_run_is_refused_with_its_reason() {
+async fn invalid_module_is_rejected_with_reason() {
     let unharmed = Unharmed::new().await;
     let line = &unharmed.line;
     let too_large = [wasm("(module)"), vec![0; 8 << 20]].concat();
@@ -103,7 +103,7 @@ async fn a_module_that_cannot_run_is_refused_with_its_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_module_under_a_wrong_digest_is_refused() {
+async fn module_with_wrong_digest_is_rejected() {
     let unharmed = Unharmed::new().await;
     let module = wasm(&counter());
     let digest = Digest::of(b"something else");
@@ -126,7 +126,7 @@ async fn a_module_under_a_wrong_digest_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manifest_that_contradicts_itself_is_refused_with_its_reason() {
+async fn invalid_manifest_is_rejected_with_reason() {
     let unharmed = Unharmed::new().await;
     let module = wasm(&counter());
     let names = |count: usize| {
@@ -218,7 +218,7 @@ fn ledger(version: u32, change: impl Fn(String) -> String) -> tempfile::TempDir 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_that_may_not_be_is_refused_with_its_reason() {
+async fn disallowed_upgrade_is_rejected_with_reason() {
     let unharmed = Unharmed::new().await;
     let line = &unharmed.line;
     let upgrade = |directory: &Path| line.fails(6, &["app", "upgrade", "ledger", &text_of(directory)]);

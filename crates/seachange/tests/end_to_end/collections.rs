@@ -77,7 +77,7 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn documents_need_no_code_from_the_first_request_on() {
+async fn documents_work_without_setup() {
     let (cluster, environment) = cluster(3).await;
     let addresses = cluster.addresses();
     let leader = cluster.leader().await.unwrap();
@@ -191,7 +191,7 @@ async fn documents_need_no_code_from_the_first_request_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_json_is_kept_as_it_is_up_to_a_limit() {
+async fn binary_documents_are_stored_up_to_limit() {
     use client::wire::limits::BLOB_BYTES_MAX;
 
     let (cluster, environment) = cluster(1).await;
@@ -291,7 +291,7 @@ async fn what_is_no_json_is_kept_as_it_is_up_to_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_application_that_has_the_name_already_is_left_alone() {
+async fn existing_application_named_documents_is_not_replaced() {
     let (cluster, environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let directory = tempfile::tempdir().unwrap();
@@ -312,7 +312,7 @@ async fn an_application_that_has_the_name_already_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collection_goes_for_good_with_versions_and_files() {
+async fn permanent_drop_deletes_versions_and_files() {
     let (cluster, environment) = cluster(1).await;
     let node = Node {
         http: Http::new(environment, Options::new(cluster.addresses())).unwrap(),

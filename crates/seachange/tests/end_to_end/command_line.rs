@@ -57,7 +57,7 @@ fn shell(line: &str, place: &Path, at: &str) -> Given {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_examples_of_the_help_work() {
+async fn help_examples_run() {
     let (cluster, _environment) = cluster(1).await;
     let place = place_for_examples();
     let at = cluster.addresses().join(",");
@@ -102,7 +102,7 @@ async fn the_examples_of_the_help_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_status_shows_every_member_and_what_is_not_well() {
+async fn status_shows_members_and_problems() {
     let (mut cluster, _environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -165,7 +165,7 @@ fn keys(text: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_goes_through_all_pages() {
+async fn scan_reads_all_pages() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -212,7 +212,7 @@ async fn a_scan_goes_through_all_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_are_objects_for_programs() {
+async fn json_errors_are_objects() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -268,7 +268,7 @@ async fn errors_are_objects_for_programs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn colours_are_for_terminals_and_for_whoever_insists() {
+async fn colours_follow_terminal_and_flag() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -285,7 +285,7 @@ async fn colours_are_for_terminals_and_for_whoever_insists() {
 }
 
 #[test]
-fn every_shell_has_its_completions() {
+fn completions_are_generated_for_every_shell() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let given = run(Command::new(program()).args(["completions", shell]));
         assert_eq!(given.code, 0, "{shell}: {given:?}");

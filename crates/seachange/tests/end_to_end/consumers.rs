@@ -39,7 +39,7 @@ fn place(line: &CommandLine) -> (u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_goes_on_where_it_stood_after_its_leader_was_killed() {
+async fn consumer_resumes_after_leader_kill() {
     let (mut cluster, _environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     with_accounts(&line);
@@ -63,7 +63,7 @@ async fn a_consumer_goes_on_where_it_stood_after_its_leader_was_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_is_steered_by_hand_and_stops_on_request() {
+async fn consumer_can_be_moved_and_interrupted() {
     let (cluster, environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_accounts(&line);
@@ -134,7 +134,7 @@ async fn a_consumer_is_steered_by_hand_and_stops_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trimmed_stream_says_what_is_gone_and_what_to_do() {
+async fn trimmed_stream_reports_missed_events() {
     let (mut cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_accounts(&line);

@@ -32,7 +32,7 @@ fn transfer(line: &CommandLine, amount: &Value, version: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_before_is_served_by_a_version_that_takes_only_the_next_payload() {
+async fn old_payload_version_is_upcast() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -105,7 +105,7 @@ fn with_fees_told(downcast: &str) -> tempfile::TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_that_is_pinned_gets_events_as_it_knows_them() {
+async fn pinned_consumer_receives_downcast_events() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -203,7 +203,7 @@ fn with_schema(name: &str, schema: &Value) -> tempfile::TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_payload_may_be_stays_so_under_its_number() {
+async fn payload_schema_is_fixed_per_version() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let amount = |schema: Value| json!({"type": "object", "properties": {"amount": schema}});

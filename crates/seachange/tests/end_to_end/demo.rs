@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::binary::{program, run};
 
 #[test]
-fn the_demo_loses_and_doubles_nothing() {
+fn demo_loses_and_duplicates_nothing() {
     let given = run(Command::new(program()).args(["demo", "--seconds", "6", "--json"]));
     let report: Value = serde_json::from_str(given.out.trim()).unwrap_or_else(|error| panic!("{error}: {given:?}"));
     for key in ["lost", "doubled", "failed", "invented", "wrong_fee", "wrong_balances"] {
@@ -35,7 +35,7 @@ fn the_demo_loses_and_doubles_nothing() {
 }
 
 #[test]
-fn tables_change_while_the_leader_is_killed_at_each_phase() {
+fn table_move_survives_leader_kills() {
     let arguments = [
         "demo",
         "--scene",

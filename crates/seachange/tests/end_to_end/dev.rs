@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::binary::{CommandLine, app, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_build_takes_the_place_of_the_one_before_without_a_number_of_its_own() {
+async fn each_build_replaces_the_previous_one() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let directory = tempfile::tempdir().unwrap();

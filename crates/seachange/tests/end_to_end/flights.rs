@@ -136,7 +136,7 @@ fn upgrade(at: &CommandLine) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn every_flight_is_counted_once_under_the_version_in_force_at_its_index() {
+async fn flights_are_counted_once_under_active_version() {
     let (mut cluster, environment) = cluster(3).await;
     CommandLine::of(&cluster).install("flights-1");
     let file = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/flights-2k.ndjson")).unwrap();

@@ -17,7 +17,7 @@ const KILLS: usize = 2;
 const FLAGS: [&str; 4] = ["--snapshot-log-bytes", "60000", "--log-keep-entries", "10"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_is_killed_whenever_no_flight_is_lost_or_counted_twice() {
+async fn repeated_kills_lose_and_duplicate_nothing() {
     let environment = environment::real::environment();
     let started = LocalCluster::start_with(program(), 3, &FLAGS, environment.clone()).await;
     let mut cluster = started.unwrap();

@@ -3,7 +3,7 @@
 use crate::binary::{CommandLine, app, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_installed_without_a_voter_runs_there_once_it_is_back() {
+async fn returning_voter_runs_missed_installation() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     cluster.kill(2).unwrap();

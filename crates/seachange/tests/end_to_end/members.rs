@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::binary::{CommandLine, app, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_member_is_taken_out_and_all_is_well_again() {
+async fn removing_lost_member_restores_health() {
     let (mut cluster, environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -46,7 +46,7 @@ async fn a_lost_member_is_taken_out_and_all_is_well_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_are_looked_at_lead_are_drained_and_end_once_they_are_taken_out() {
+async fn members_can_lead_drain_and_be_removed() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     // The installation is committed after the entry that made the last node a voter.
@@ -99,7 +99,7 @@ async fn members_are_looked_at_lead_are_drained_and_end_once_they_are_taken_out(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_on_from_one_of_three() {
+async fn cluster_recovers_from_one_of_three() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");

@@ -21,7 +21,7 @@ fn shown(line: &CommandLine) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_are_copied_once_and_then_follow_whoever_leads() {
+async fn migration_copies_then_follows_across_leader_change() {
     let (blue, _environment) = cluster(1).await;
     let (mut green, _environment) = cluster(3).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
@@ -86,7 +86,7 @@ async fn rows_are_copied_once_and_then_follow_whoever_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_change_rows_and_a_row_that_cannot_be_taken_holds_up_the_next() {
+async fn transform_failure_blocks_later_rows() {
     let (blue, _environment) = cluster(1).await;
     let (green, _environment) = cluster(1).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
@@ -150,7 +150,7 @@ async fn programs_change_rows_and_a_row_that_cannot_be_taken_holds_up_the_next()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collections_of_documents_are_made_where_they_go() {
+async fn migration_creates_collections_in_target() {
     let (blue, environment) = cluster(1).await;
     let (green, _environment) = cluster(1).await;
     let http = client::Http::new(environment, client::Options::new(blue.addresses())).unwrap();
@@ -215,7 +215,7 @@ async fn collections_of_documents_are_made_where_they_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_go_out_as_lines_and_come_in_from_files() {
+async fn rows_are_exported_and_imported_as_files() {
     let (blue, _environment) = cluster(1).await;
     let (green, environment) = cluster(1).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));

@@ -70,7 +70,7 @@ async fn page_of(cluster: &LocalCluster, node: usize, environment: &Environment)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_measure_is_in_the_guide_and_what_documents_name_is_measured() {
+async fn metrics_match_documentation() {
     let (cluster, environment) = cluster(1).await;
     let page = families_of_page(&page_of(&cluster, 0, &environment).await);
     assert!(page.len() > 60, "{page:#?}");
@@ -125,7 +125,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_alarm_leads_to_a_section_of_the_guide() {
+fn every_alert_links_to_a_runbook() {
     let alerts = document("alerts.yml");
     let runbooks: Vec<&str> = alerts
         .lines()
@@ -166,7 +166,7 @@ fn cause(line: &CommandLine, node: u64) -> Option<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_tells_its_way_and_doctor_finds_the_node_that_stands_still() {
+async fn trace_shows_stages_and_doctor_finds_frozen_node() {
     let (cluster, environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");

@@ -34,7 +34,7 @@ fn account(line: &CommandLine, id: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_application_is_installed_used_upgraded_and_taken_back() {
+async fn application_is_installed_upgraded_and_reverted() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
@@ -97,7 +97,7 @@ async fn an_application_is_installed_used_upgraded_and_taken_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_application_that_was_removed_comes_back_with_its_data_and_is_gone_after_a_purge() {
+async fn removed_application_keeps_data_until_purged() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
@@ -128,7 +128,7 @@ async fn an_application_that_was_removed_comes_back_with_its_data_and_is_gone_af
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_table_is_shown_until_it_is_purged_by_name() {
+async fn dropped_table_is_listed_until_purged() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("flights-2");
@@ -161,7 +161,7 @@ async fn a_dropped_table_is_shown_until_it_is_purged_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_is_there_after_a_kill() {
+async fn acknowledged_commands_survive_kill() {
     let (mut cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
@@ -179,7 +179,7 @@ async fn what_was_acknowledged_is_there_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lines_of_a_file_are_sent_and_counted() {
+async fn file_lines_are_sent_and_counted() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("flights-1");
@@ -209,7 +209,7 @@ async fn the_lines_of_a_file_are_sent_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_asked_to_stop_drains_and_ends_with_zero() {
+async fn sigterm_drains_and_exits_with_zero() {
     let (mut cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
@@ -223,7 +223,7 @@ async fn a_node_that_is_asked_to_stop_drains_and_ends_with_zero() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_port_somebody_has_for_a_moment_starts_again_all_the_same() {
+async fn restart_waits_for_port_in_use() {
     let (mut cluster, environment) = cluster(1).await;
     let node = &cluster.nodes()[0];
     let (http, log) = (node.http().to_owned(), node.log_path());
@@ -271,7 +271,7 @@ fn only_readers_see_samples(line: &CommandLine, data: &std::path::Path, change: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
+async fn version_is_rehearsed_before_switch() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts_of(&line, ENOUGH);
@@ -353,7 +353,7 @@ async fn a_version_is_rehearsed_on_what_clients_send_before_it_answers() {
 
 /// Ledger 3 cannot read version 1 accounts whose balance is a multiple of 13, and traps on transfers of such an amount.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_fails_is_held_up_whatever_is_expected_and_taken_back_with_its_reason() {
+async fn failing_version_is_blocked_or_reverted_with_reason() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts_of(&line, ENOUGH);
@@ -417,7 +417,7 @@ fn while_transferring(line: &CommandLine, act: impl FnOnce() -> String + Send) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_come_into_the_newest_shape_once_there_is_no_way_back() {
+async fn rows_are_converted_after_finalize() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);

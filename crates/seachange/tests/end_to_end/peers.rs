@@ -35,7 +35,7 @@ fn cannot_serve(certificates: &Certificates, own: &str, more: &[&str]) -> String
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_and_no_gateway_is_a_node_and_no_node_joins_with_the_certificate_of_another() {
+async fn peer_port_accepts_only_matching_node_certificates() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(1, &[]).await;
     for (name, is_node) in [("node", true), ("front", false), ("ada", false)] {
@@ -60,7 +60,7 @@ async fn no_client_and_no_gateway_is_a_node_and_no_node_joins_with_the_certifica
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_an_organisations_certificates_only_those_that_are_named_are_nodes() {
+async fn peer_names_restrict_node_certificates() {
     let certificates = Certificates::new();
     let (mut authority, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -3,7 +3,7 @@
 use crate::binary::{CommandLine, app, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn code_that_is_linked_into_no_node_is_not_planned() {
+async fn unlinked_native_application_is_rejected() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let ledger = app("ledger-1").display().to_string();
@@ -21,7 +21,7 @@ async fn code_that_is_linked_into_no_node_is_not_planned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_nobody_can_be_asked_about_is_said_to_go_on() {
+async fn lost_contact_reports_that_change_continues() {
     let (mut cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -53,7 +53,7 @@ async fn a_change_that_nobody_can_be_asked_about_is_said_to_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_a_dry_run_says_that_it_cannot_tell() {
+async fn dry_run_without_quorum_exits_with_3() {
     let (mut cluster, _environment) = cluster(2).await;
     let line = CommandLine::of(&cluster);
     cluster.kill(1).unwrap();

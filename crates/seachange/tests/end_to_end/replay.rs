@@ -107,7 +107,7 @@ async fn stopped_after(live: impl FnOnce(&CommandLine)) -> (LocalCluster, Comman
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copied_node_is_replayed_proven_and_shown_as_of_any_entry() {
+async fn replay_verifies_digests_and_shows_past_state() {
     let (cluster, line, place) = stopped().await;
     let replays = Replays {
         line: &line,
@@ -190,7 +190,7 @@ async fn a_copied_node_is_replayed_proven_and_shown_as_of_any_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_version_is_tried_on_the_commands_that_were() {
+async fn candidate_version_is_compared_on_past_commands() {
     let (cluster, line, place) = stopped().await;
     let replays = Replays {
         line: &line,
@@ -255,7 +255,7 @@ async fn another_version_is_tried_on_the_commands_that_were() {
 /// Ledger 3 traps on a version 1 account whose balance is a multiple of 13. The original run ends with 988, which never
 /// occurs under ledger 3.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_the_version_tried_cannot_read_is_a_difference() {
+async fn unreadable_row_counts_as_difference() {
     let (cluster, line, place) = stopped_after(|line| {
         line.install("ledger-1");
         for (id, owner, balance) in [("ada", "Ada Lovelace", 1050), ("alan", "Alan Turing", 200)] {
@@ -294,7 +294,7 @@ async fn a_row_that_the_version_tried_cannot_read_is_a_difference() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_recorded_is_run_under_another_version_without_a_cluster() {
+async fn recording_is_tested_without_cluster() {
     let (cluster, line, place) = stopped().await;
     let replays = Replays {
         line: &line,
@@ -364,7 +364,7 @@ async fn what_was_recorded_is_run_under_another_version_without_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_application_says_so_and_replay_shows_its_end() {
+async fn removal_is_reported_and_shown_in_replay() {
     let (cluster, line, place) = stopped_after(|line| {
         line.install("ledger-1");
         let rows = tempfile::NamedTempFile::new().unwrap();
@@ -441,7 +441,7 @@ fn scraps(directory: &Path) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_runs_is_copied_replayed_and_proven_equal() {
+async fn running_follower_is_copied_and_replayed() {
     let (cluster, _environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     live(&line);
@@ -539,7 +539,7 @@ async fn a_follower_that_runs_is_copied_replayed_and_proven_equal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_cannot_be_had_says_why_and_leaves_nothing() {
+async fn failed_copy_is_reported_and_cleaned_up() {
     let (cluster, environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::binary::{CommandLine, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_asks_for_one_node_after_the_other_and_the_leader_last() {
+async fn roll_restarts_followers_before_leader() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     let leader = cluster.leader().await.unwrap();
@@ -37,7 +37,7 @@ async fn it_asks_for_one_node_after_the_other_and_the_leader_last() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_stops_at_a_command_that_fails_and_says_how_to_go_on() {
+async fn roll_stops_on_failure_with_resume_hint() {
     let (cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     let listed = line.ok(&["roll", "--dry-run", "--restart", "restart {name} at {host}"]);

@@ -15,7 +15,7 @@ async fn refused(http: &Http, request: HttpRequest) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_secret_stands_in_no_output() {
+async fn secrets_appear_in_no_output() {
     let certificates = Certificates::new();
     // Enable the most verbose logging of Seachange's own code, and trace every command.
     let log = "debug,node=trace,edge=trace,machine=trace,credentials=trace,store=trace,host=trace,rustls=trace";

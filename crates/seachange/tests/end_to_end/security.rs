@@ -12,7 +12,7 @@ use crate::signed::{Certificates, Signed};
 const ADA: &str = r#"{"id":"ada","owner":"Ada","balance":100}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
+async fn grants_are_enforced_and_audited() {
     let certificates = Certificates::new();
     let mut cluster = certificates.cluster(3, &[]).await;
     let ca = certificates.path("ca.crt");
@@ -95,7 +95,7 @@ async fn who_asks_has_what_was_granted_and_everybody_can_see_who_did_what() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_dry_run_lists_every_missing_right_and_refused_frames_stay_out_of_the_log() {
+async fn missing_grants_are_listed_and_rejected_before_log() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(1, &[]).await;
     let admin = certificates.administrator(&cluster, 0, "admin");
@@ -128,7 +128,7 @@ async fn the_dry_run_lists_every_missing_right_and_refused_frames_stay_out_of_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() {
+async fn tls_is_required_and_ca_rotated_under_load() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(3, &[]).await;
     let ca = certificates.path("ca.crt");
@@ -193,7 +193,7 @@ async fn plaintext_goes_and_the_authority_is_exchanged_while_everybody_serves() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_gets_its_certificates_node_by_node_and_no_request_fails() {
+async fn certificates_are_rolled_out_without_failed_requests() {
     let (mut cluster, environment) = cluster(3).await;
     CommandLine::of(&cluster).install("ledger-1");
     let certificates = Certificates::new();
@@ -214,7 +214,7 @@ async fn a_cluster_gets_its_certificates_node_by_node_and_no_request_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_identity_provider_says_who_asks_a_context_where_and_lost_keys_are_made_anew() {
+async fn jwt_contexts_and_access_recovery_work() {
     let certificates = Certificates::new();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let keys = certificates
@@ -293,7 +293,7 @@ async fn an_identity_provider_says_who_asks_a_context_where_and_lost_keys_are_ma
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
+async fn credentials_work_across_takeover_and_gateway() {
     let certificates = Certificates::new();
     let (blue, green) = (certificates.cluster(1, &[]).await, certificates.cluster(1, &[]).await);
     let (there, here) = (
@@ -379,7 +379,7 @@ async fn credentials_count_on_both_sides_of_a_switch_and_through_a_gateway() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_directory_of_a_secured_node_is_restored_without_its_tokens() {
+async fn restored_secured_node_drops_tokens() {
     let certificates = Certificates::new();
     let mut cluster = certificates.cluster(1, &[]).await;
     let admin = certificates.administrator(&cluster, 0, "admin");

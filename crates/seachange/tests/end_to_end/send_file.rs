@@ -84,7 +84,7 @@ fn all_are_there(line: &CommandLine) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_killed_costs_no_line_and_repeats_none() {
+async fn resume_after_node_kill_is_exactly_once() {
     let (mut cluster, environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -123,7 +123,7 @@ async fn a_node_that_is_killed_costs_no_line_and_repeats_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_run_finishes_what_is_in_flight_and_says_where_to_go_on() {
+async fn interrupted_run_drains_and_prints_resume_flags() {
     let (cluster, environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -154,7 +154,7 @@ async fn an_interrupted_run_finishes_what_is_in_flight_and_says_where_to_go_on()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_commands_wait_for_each_other_instead_of_running_out_of_time() {
+async fn large_commands_are_throttled_without_timeouts() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -175,7 +175,7 @@ async fn large_commands_wait_for_each_other_instead_of_running_out_of_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_are_read_as_people_have_them() {
+async fn common_file_formats_are_accepted() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("flights-1");

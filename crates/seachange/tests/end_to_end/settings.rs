@@ -3,7 +3,7 @@
 use crate::binary::{CommandLine, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setting_counts_until_it_is_left_to_the_nodes_again() {
+async fn setting_applies_until_unset() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     assert!(line.ok(&["settings", "list"]).contains("by each node's flag"));

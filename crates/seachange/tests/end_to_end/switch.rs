@@ -121,7 +121,7 @@ fn balance(line: &CommandLine, of: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_request_fails_while_another_cluster_takes_over_and_hands_back() {
+async fn takeover_and_revert_fail_no_request() {
     let (blue, green, environment) = ledgers(3, 3).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");
@@ -157,7 +157,7 @@ async fn no_request_fails_while_another_cluster_takes_over_and_hands_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_dies_while_a_cluster_takes_over_one_of_them_serves() {
+async fn takeover_survives_leader_kill_on_either_side() {
     let (mut one, mut other, environment) = ledgers(3, 3).await;
     let from = one.addresses().join(",");
     let follow = ["migrate", "start", "--from", &from, "--app", "ledger", "--follow"];
@@ -194,7 +194,7 @@ async fn put(http: &Http, path: &str, body: Value) -> Result<(), client::Error> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collections_that_came_up_meanwhile_come_too_both_ways() {
+async fn new_collections_are_migrated_in_both_directions() {
     let (blue, environment) = cluster(1).await;
     let (green, _environment) = cluster(1).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
@@ -228,7 +228,7 @@ async fn collections_that_came_up_meanwhile_come_too_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_that_has_missed_the_switch_hears_of_it() {
+async fn recovered_survivor_learns_of_missed_takeover() {
     let (mut blue, green, _environment) = ledgers(3, 1).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");
@@ -259,7 +259,7 @@ async fn a_survivor_that_has_missed_the_switch_hears_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_from_before_the_switch_serves_only_once_somebody_says_so() {
+async fn backup_before_takeover_needs_forced_reopen() {
     let (blue, green, _environment) = ledgers(1, 1).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses()[0].clone();
@@ -294,7 +294,7 @@ async fn a_backup_from_before_the_switch_serves_only_once_somebody_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_a_program_made_go_back_as_they_were() {
+async fn revert_undoes_row_transform() {
     let (blue, green, _environment) = ledgers(1, 1).await;
     let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::binary::{CommandLine, app, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_are_found_by_an_index_that_came_over_rows_that_were_there() {
+async fn new_index_covers_existing_rows() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -75,7 +75,7 @@ pub fn package(of: &str, module: &str, edit: impl Fn(String) -> String) -> tempf
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fields_move_into_a_table_of_their_own_and_back_with_all_that_was_written() {
+async fn field_move_and_revert_preserve_writes() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("resources-1");
@@ -133,7 +133,7 @@ async fn fields_move_into_a_table_of_their_own_and_back_with_all_that_was_writte
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_application_keeps_large_values() {
+async fn any_application_can_store_blobs() {
     use client::wire::limits::BLOB_BYTES_MAX;
 
     let (cluster, _environment) = cluster(1).await;
@@ -181,7 +181,7 @@ async fn any_application_keeps_large_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_get_other_keys_by_a_program_unless_two_want_the_same() {
+async fn rekeying_works_unless_keys_collide() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
@@ -234,7 +234,7 @@ async fn rows_get_other_keys_by_a_program_unless_two_want_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_moves_of_the_manual_do_what_it_says() {
+async fn documented_moves_work() {
     let manual = include_str!("../../../../docs/guides/table-migrations.md");
     let section = manual
         .split("### Moving rows")
@@ -286,7 +286,7 @@ async fn the_moves_of_the_manual_do_what_it_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_is_followed_from_its_rows_on_and_from_where_one_stood_at_another_node() {
+async fn feed_starts_with_rows_and_resumes_elsewhere() {
     let (cluster, _environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");

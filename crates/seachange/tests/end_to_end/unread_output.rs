@@ -85,7 +85,7 @@ fn full(mut writer: UnixStream) -> Stdio {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_log_is_stuck_serves_and_stops() {
+async fn blocked_stderr_does_not_stall_node() {
     let directory = tempfile::tempdir().unwrap();
     let (reader, writer) = UnixStream::pair().unwrap();
     let mut node = serve(&directory, Stdio::piped(), full(writer));
@@ -97,7 +97,7 @@ async fn a_node_whose_log_is_stuck_serves_and_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_log_is_closed_serves_and_counts_what_is_lost() {
+async fn closed_stderr_counts_dropped_lines() {
     let directory = tempfile::tempdir().unwrap();
     let (_, writer) = UnixStream::pair().unwrap();
     let mut node = serve(&directory, Stdio::piped(), OwnedFd::from(writer).into());
@@ -114,7 +114,7 @@ async fn a_node_whose_log_is_closed_serves_and_counts_what_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_output_is_closed_says_where_it_serves_in_its_log() {
+async fn closed_stdout_logs_listening_addresses() {
     let directory = tempfile::tempdir().unwrap();
     let (_, writer) = UnixStream::pair().unwrap();
     let mut node = serve(&directory, OwnedFd::from(writer).into(), Stdio::piped());

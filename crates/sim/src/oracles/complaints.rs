@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_of_a_node_is_a_complaint_and_nothing_else_is() {
+    fn only_node_errors_are_collected() {
         listen("off");
         tracing::error!(target: "node::condition", reason = "a bit", "damaged");
         tracing::warn!(target: "node::condition", "nothing bad");

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_stands_there_once() {
+    fn acknowledged_transfer_must_appear_once() {
         let there = [event(0, "a"), event(1, "b")];
         let all = told(&[
             ("a", Outcome::Applied(3)),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_stays_without_a_word_is_found() {
+    fn change_without_blocker_is_reported_stuck() {
         let change = |stage, finalize| ChangeRecord {
             rehearsal: None,
             verified: Vec::new(),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_keeps_what_is_trimmed_and_was_told_what_stands() {
+    fn consumed_events_must_match_stream() {
         let stands = [event(1, "b"), event(2, "c")];
         let read = vec![event(0, "a"), event(1, "b"), event(2, "c")];
         assert_eq!(check_consumed(read.clone(), Offset(1), &stands), Ok(read.clone()));

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_sees_the_last_write_before_it_or_one_beside_it() {
+    fn read_sees_latest_or_concurrent_write() {
         assert!(is_linearizable(&[]));
         assert!(is_linearizable(&[write(0, 1, "a"), read(2, 3, "a")]));
         assert!(!is_linearizable(&[write(0, 1, "a"), read(2, 3, "")]));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_answer_may_have_happened_or_not_and_late() {
+    fn unacknowledged_write_may_apply_late_or_never() {
         let lost = write(0, None, "a");
         assert!(is_linearizable(&[lost.clone(), read(1, 2, "")]));
         assert!(is_linearizable(&[lost.clone(), read(1, 2, "a")]));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_shows_the_first_operation_that_has_no_place() {
+    fn violation_reports_shortest_prefix() {
         let all = vec![write(0, 1, "a"), read(2, 3, ""), read(4, 5, "a"), write(6, 7, "b")];
         let histories = BTreeMap::from([("k".to_owned(), all)]);
         let violation = check(&histories).expect_err("a violation");
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn many_operations_at_once_are_answered_soon() {
+    fn many_concurrent_operations_are_checked_quickly() {
         // Five clients write eight times each, interleaved with reads. Forty more writes get no response.
         let mut all = Vec::new();
         for round in 0..8_u64 {
@@ -293,7 +293,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_agrees_with_a_search_of_all_orders(
+        fn matches_exhaustive_search(
             drawn in prop::collection::vec((0_u64..12, 0_u64..6, 0_u8..4, any::<bool>(), 0_u8..8), 0..7)
         ) {
             let operations: Vec<Operation> = drawn.into_iter().map(|(called, long, value, reads, lost)| {

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_and_a_use_give_the_same_throws_and_others_give_others() {
+    fn seed_and_purpose_determine_the_sequence() {
         let throws = |seed, name: &str| {
             let mut dice = Dice::new(seed, name);
             [dice.draw(), dice.draw(), dice.below(10), dice.between(3, 4)]

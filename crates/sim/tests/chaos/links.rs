@@ -130,7 +130,7 @@ impl Watched {
 }
 
 #[test]
-fn a_way_is_cut_and_the_other_stays_open() {
+fn cutting_one_direction_leaves_the_other_open() {
     let links = Links::new();
     let flow = |from, to| links.watch(from, to).now().flow;
     links.set_peers(1, Way::Inbound, Flow::Cut);

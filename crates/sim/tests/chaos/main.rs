@@ -37,7 +37,7 @@ fn number_of(variable: &str, otherwise: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_happens_to_processes_links_and_disks_no_client_is_told_a_lie() {
+async fn client_history_stays_consistent_under_faults() {
     let environment = environment::real::environment();
     let settings = Settings {
         seed: number_of("CHAOS_SEED", SEED),

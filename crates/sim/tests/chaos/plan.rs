@@ -203,7 +203,7 @@ impl Step {
 }
 
 #[test]
-fn a_seed_gives_one_plan_that_holds_every_fault() {
+fn plan_is_deterministic_and_covers_every_fault() {
     let time = Duration::from_secs(30);
     let drawn = |seed: u64, small| Plan::draw(&mut Dice::new(seed, "chaos"), time, small);
     for seed in 0..100 {

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_and_every_flipped_or_missing_byte_is_noticed() {
+    fn round_trips_and_detects_corruption() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(None));
         let copied = Copied {
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_past_the_limit_is_not_even_read() {
+    fn oversized_file_is_not_read() {
         let directory = tempfile::tempdir().unwrap();
         for (bytes, read_at_all) in [(COPIED_BYTES_MAX, true), (COPIED_BYTES_MAX + 1, false)] {
             let mut whole = COPIED.prefix().to_vec();

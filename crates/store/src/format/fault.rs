@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_and_every_flipped_or_missing_byte_is_noticed() {
+    fn round_trips_and_detects_corruption() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(None));
         let fault = Fault {

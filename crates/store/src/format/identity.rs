@@ -119,7 +119,7 @@ mod tests {
     };
 
     #[test]
-    fn what_was_written_is_read() {
+    fn identity_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(None));
         write(&RealDisk, directory.path(), &IDENTITY_OF_ONE).unwrap();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_noted_from_level_2_on_and_the_first_format_kept_until_then() {
+    fn format_2_is_written_from_level_2() {
         let directory = tempfile::tempdir().unwrap();
         let number = || std::fs::read(directory.path().join(IDENTITY_FILE)).unwrap()[8];
         raise(&RealDisk, directory.path(), Level(2)).unwrap();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_or_missing_byte_is_noticed() {
+    fn corruption_is_detected() {
         for level in [1, 2] {
             let directory = tempfile::tempdir().unwrap();
             let identity = StoredIdentity {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_says_so() {
+    fn newer_format_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         write(&RealDisk, directory.path(), &IDENTITY_OF_ONE).unwrap();
         let path = directory.path().join(IDENTITY_FILE);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_past_the_limit_is_not_even_read() {
+    fn oversized_file_is_not_read() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(IDENTITY_FILE);
         for (bytes, says) in [(IDENTITY_BYTES_MAX, "instead of"), (IDENTITY_BYTES_MAX + 1, "")] {

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_recognised_and_others_are_refused_by_name() {
+    fn prefix_check_rejects_other_formats() {
         let file = Path::new("some/file");
         for format in ALL {
             assert_eq!(format.check(&format.prefix(), file), Ok(()));

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_and_every_flipped_or_missing_byte_is_noticed() {
+    fn round_trips_and_detects_corruption() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(Notes::default()));
         let repairs = [
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_past_the_limit_is_not_even_read() {
+    fn oversized_file_is_not_read() {
         let directory = tempfile::tempdir().unwrap();
         for (bytes, read_at_all) in [(NOTES_BYTES_MAX, true), (NOTES_BYTES_MAX + 1, false)] {
             let mut whole = NOTES.prefix().to_vec();

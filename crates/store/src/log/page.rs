@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_and_every_flipped_or_missing_byte_is_noticed() {
+    fn round_trips_and_detects_corruption() {
         assert_eq!(read_page(&Bytes::new()), Ok(vec![]));
         let page = write_page(&records());
         assert_eq!(read_page(&page.clone().into()), Ok(records()));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_of_a_segment_is_no_record() {
+    fn control_frame_is_rejected() {
         let mut page = Vec::new();
         Frame::mark(Tag::Purge, Index(9), Term(1), 0).encode(&[], 0, 0, &mut page);
         let error = read_page(&page.into()).unwrap_err();

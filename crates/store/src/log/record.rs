@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_is_pinned() {
+    fn frame_layout_is_stable() {
         let bytes = encoded(b"abc");
         let expected: &[u8] = &[
             3, 0, 0, 0, 0xf8, 0x9f, 0xbd, 0xca, 7, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 96, 0, 0, 0, 1, 9, 0,
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_other_place_is_noticed() {
+    fn corrupt_or_misplaced_frame_is_detected() {
         let bytes = encoded(b"hello");
         assert!(matches!(Frame::decode(&bytes, 5, 128), Decoded::Frame(frame) if frame.index == Index(7)));
         assert!(matches!(Frame::decode(&bytes, 6, 128), Decoded::Bad(_)));

@@ -214,7 +214,7 @@ mod tests {
     };
 
     #[test]
-    fn a_header_is_read_back_and_every_flipped_byte_is_noticed() {
+    fn header_round_trips_and_detects_corruption() {
         let header = Header {
             identity: IDENTITY,
             sequence: 4,
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn names_carry_the_number() {
+    fn file_name_encodes_sequence_number() {
         let path = path(Path::new("d"), 12);
         assert_eq!(path, Path::new("d/00000000000000000012.log"));
         assert_eq!(sequence_of(&path), Some(12));

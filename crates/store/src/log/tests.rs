@@ -85,7 +85,7 @@ fn segments(disk: &CrashDisk) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
-async fn records_are_read_back_from_memory_and_after_opening_again() {
+async fn records_are_readable_before_and_after_reopening() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     assert_eq!((log.first(), log.last(), log.flushed()), (Index(0), None, None));
@@ -118,7 +118,7 @@ async fn records_are_read_back_from_memory_and_after_opening_again() {
 }
 
 #[tokio::test]
-async fn on_real_files_too() {
+async fn log_works_on_real_files() {
     let directory = tempfile::tempdir().unwrap();
     let environment = environment::real::environment();
     let path = directory.path().join("log");
@@ -145,7 +145,7 @@ async fn on_real_files_too() {
 }
 
 #[tokio::test]
-async fn one_sync_for_all_that_has_queued_up_and_callbacks_in_order() {
+async fn queued_appends_share_one_sync() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=1, 1)).await.unwrap();
@@ -184,7 +184,7 @@ async fn one_sync_for_all_that_has_queued_up_and_callbacks_in_order() {
 }
 
 #[tokio::test]
-async fn rolling_over_waits_for_no_file_to_be_made() {
+async fn next_segment_is_preallocated() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=1, 1)).await.unwrap();
@@ -208,7 +208,7 @@ async fn rolling_over_waits_for_no_file_to_be_made() {
 }
 
 #[tokio::test]
-async fn an_append_takes_the_place_of_what_follows() {
+async fn append_replaces_later_records() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=300, 1)).await.unwrap();
@@ -259,7 +259,7 @@ async fn truncation_is_durable() {
 }
 
 #[tokio::test]
-async fn a_purge_frees_whole_segments_and_is_durable() {
+async fn purge_frees_segments_and_is_durable() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     for index in 1..=600 {
@@ -299,7 +299,7 @@ async fn a_purge_frees_whole_segments_and_is_durable() {
 }
 
 #[tokio::test]
-async fn bytes_are_counted_by_whole_segments() {
+async fn sizes_are_counted_in_whole_segments() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     assert_eq!(log.bytes_behind(Index(0)), 0);
@@ -324,7 +324,7 @@ async fn bytes_are_counted_by_whole_segments() {
 }
 
 #[tokio::test]
-async fn a_purge_may_go_beyond_the_end() {
+async fn purge_may_pass_end_of_log() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=50, 1)).await.unwrap();
@@ -350,7 +350,7 @@ async fn a_purge_may_go_beyond_the_end() {
 }
 
 #[tokio::test]
-async fn a_purge_in_an_empty_log_is_kept() {
+async fn purge_of_empty_log_is_durable() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     purge(&log, 10, 2).await.unwrap();
@@ -365,7 +365,7 @@ async fn a_purge_in_an_empty_log_is_kept() {
 }
 
 #[tokio::test]
-async fn after_the_first_failure_nothing_is_taken() {
+async fn writes_are_rejected_after_first_failure() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=2, 1)).await.unwrap();
@@ -384,7 +384,7 @@ async fn after_the_first_failure_nothing_is_taken() {
 }
 
 #[tokio::test]
-async fn a_failure_to_prepare_is_one_too() {
+async fn preallocation_failure_is_reported() {
     let disk = CrashDisk::default();
     disk.set_broken(true);
     let opened = Log::open(&disk.environment(), Path::new(DIRECTORY), IDENTITY, OPTIONS);
@@ -406,7 +406,7 @@ async fn a_failure_to_prepare_is_one_too() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_without_harm() {
+async fn invalid_operations_leave_log_intact() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(5..=6, 1)).await.unwrap();
@@ -429,7 +429,7 @@ async fn what_makes_no_sense_is_refused_without_harm() {
 }
 
 #[tokio::test]
-async fn a_record_may_be_larger_than_a_segment_or_empty() {
+async fn oversized_and_empty_records_round_trip() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     let expected = vec![record(1, 1, 0), record(2, 1, 200_000), record(3, 1, 0), record(4, 1, 1)];
@@ -443,7 +443,7 @@ async fn a_record_may_be_larger_than_a_segment_or_empty() {
 }
 
 #[tokio::test]
-async fn reads_are_bounded_and_give_one_record_at_least() {
+async fn reads_are_bounded_but_never_empty() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=300, 1)).await.unwrap();
@@ -460,7 +460,7 @@ async fn reads_are_bounded_and_give_one_record_at_least() {
 }
 
 #[tokio::test]
-async fn the_cache_is_bounded_and_keeps_what_is_not_durable() {
+async fn bounded_cache_retains_unsynced_records() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=100, 1)).await.unwrap();
@@ -478,7 +478,7 @@ async fn the_cache_is_bounded_and_keeps_what_is_not_durable() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_later_round_is_kept_in_memory() {
+async fn queued_records_stay_cached_between_rounds() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=1, 1)).await.unwrap();
@@ -500,7 +500,7 @@ async fn what_waits_for_a_later_round_is_kept_in_memory() {
 }
 
 #[tokio::test]
-async fn an_append_that_is_replaced_while_it_is_written_never_counts_as_durable() {
+async fn replaced_append_is_never_counted_as_durable() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=10, 1)).await.unwrap();
@@ -520,7 +520,7 @@ async fn an_append_that_is_replaced_while_it_is_written_never_counts_as_durable(
 }
 
 #[tokio::test]
-async fn the_last_handle_ends_the_worker() {
+async fn dropping_last_handle_completes_queued_appends() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     let (flushed, result) = pending();
@@ -531,7 +531,7 @@ async fn the_last_handle_ends_the_worker() {
 }
 
 #[tokio::test]
-async fn the_vote_is_durable_and_the_committed_position_is_clamped() {
+async fn vote_is_durable_and_commit_is_clamped() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     assert_eq!((log.read_vote(), log.read_committed()), (None, None));
@@ -574,7 +574,7 @@ async fn the_vote_is_durable_and_the_committed_position_is_clamped() {
 }
 
 #[tokio::test]
-async fn segments_are_within_their_limits() {
+async fn segment_size_is_validated() {
     use crate::limits::{LOG_SEGMENT_BYTES_MAX, LOG_SEGMENT_BYTES_MIN};
     for (segment_bytes, fits) in [
         (LOG_SEGMENT_BYTES_MIN - 1, false),
@@ -598,7 +598,7 @@ async fn segments_are_within_their_limits() {
 }
 
 #[tokio::test]
-async fn records_and_appends_past_their_bytes_are_refused_and_the_log_goes_on() {
+async fn oversized_records_and_appends_are_rejected() {
     use crate::limits::{LOG_APPEND_BYTES_MAX, LOG_RECORD_BYTES_MAX};
     let disk = CrashDisk::default();
     let log = open(&disk).log;

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_may_say_that_it_has_so_many_bytes_and_no_more() {
+    fn declared_block_size_is_limited() {
         let says = |length: usize| {
             let mut head = [0; HEAD_BYTES];
             head[..4].copy_from_slice(&u32::try_from(length).unwrap().to_le_bytes());

@@ -72,7 +72,7 @@ fn read_all(path: &Path) -> Result<(Header, MemoryBackend), Error> {
 }
 
 #[test]
-fn what_was_written_is_read_without_the_nodes_own_rows() {
+fn round_trip_omits_node_local_rows() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("x");
     let backend = rows();
@@ -97,7 +97,7 @@ fn what_was_written_is_read_without_the_nodes_own_rows() {
 }
 
 #[test]
-fn rows_that_are_not_what_the_digest_says_are_not_written() {
+fn digest_mismatch_fails_write() {
     let directory = tempfile::tempdir().unwrap();
     let backend = rows();
     let header = header(&backend);
@@ -108,7 +108,7 @@ fn rows_that_are_not_what_the_digest_says_are_not_written() {
 }
 
 #[test]
-fn every_flipped_or_missing_byte_is_noticed() {
+fn corruption_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("x");
     let backend = MemoryBackend::default();
@@ -132,7 +132,7 @@ fn every_flipped_or_missing_byte_is_noticed() {
 }
 
 #[test]
-fn a_block_that_says_it_is_huge_is_refused_before_it_is_read() {
+fn oversized_block_is_rejected_before_reading() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("x");
     let mut bytes = crate::format::SNAPSHOT.prefix().to_vec();
@@ -144,7 +144,7 @@ fn a_block_that_says_it_is_huge_is_refused_before_it_is_read() {
 }
 
 #[test]
-fn the_newest_whole_one_is_found_and_half_written_ones_go() {
+fn newest_skips_corrupt_and_partial_snapshots() {
     let directory = tempfile::tempdir().unwrap();
     let snapshots = Snapshots::open(Arc::new(RealDisk), directory.path()).unwrap();
     let backend = rows();
@@ -206,7 +206,7 @@ mod hostile {
         #![proptest_config(cases(500))]
 
         #[test]
-        fn a_tampered_snapshot_is_refused(bytes in hostile(vec![written()]), reseal: bool) {
+        fn corrupted_snapshot_is_rejected(bytes in hostile(vec![written()]), reseal: bool) {
             let bytes = if reseal { resealed(bytes) } else { bytes };
             let original = written();
             let directory = tempfile::tempdir().unwrap();

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_bounded_and_what_is_used_stays() {
+    fn cache_is_bounded_and_retains_hot_rows() {
         let cache = Cache::new(1 << 20);
         cache.set(&key(b"hot"), row(10));
         for number in 0_u32..100_000 {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_or_not_kept_is_not_remembered_wrongly() {
+    fn stale_values_are_never_returned() {
         let mut cache = Cache::new(64 << 10);
         cache.set(&key(b"k"), row(1));
         cache.set(&key(b"k"), row(100_000));

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kept_keys_are_found_and_ordered_as_their_bytes_are() {
+    fn stored_keys_compare_like_their_bytes() {
         let kept = |whole: &[u8]| KeptKey::new(whole, Bytes::copy_from_slice);
         let mut keys: Vec<Vec<u8>> = (0..2 * WITHIN_BYTES).map(|length| vec![7; length]).collect();
         keys.extend((0..2 * WITHIN_BYTES).map(|length| [&vec![7; length][..], &[0]].concat()));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_any_length_come_apart_again() {
+    fn full_keys_split_into_table_and_key() {
         for length in [0, 1, SHORT_KEY_BYTES, SHORT_KEY_BYTES + 1, 2000] {
             let key = vec![7; length];
             let whole = WholeKey::new(TableId(3), &key);

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_after_a_scan_is_found_in_its_place_by_the_next() {
+    fn scan_sees_writes_after_previous_scan() {
         let mut layer = Layer::default();
         set(&mut layer, 1, b"m", None);
         set(&mut layer, 0, b"z", None);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_many_lengths_are_ordered_as_their_keys_are() {
+    fn keys_of_varying_length_are_ordered() {
         let mut layer = Layer::default();
         let mut expected: std::collections::BTreeSet<Vec<u8>> = std::collections::BTreeSet::new();
         // Large and small rounds exercise both ways of updating the order. The keys include prefixes of other keys and
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_within_a_scan_is_answered() {
+    fn nested_scan_does_not_deadlock() {
         let mut layer = Layer::default();
         set(&mut layer, 1, b"a", None);
         let outer = layer.ordered();

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_lie_behind_one_another_and_large_ones_for_themselves() {
+    fn only_small_values_share_a_block() {
         let mut packed = Packed::default();
         let wanted = usize::MAX / 2;
         let pieces: Vec<Vec<u8>> = (0..2_000_u32).map(|at| vec![at as u8; at as usize % 300]).collect();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_used_again_once_no_piece_is_left_in_it() {
+    fn unreferenced_blocks_are_reused() {
         let mut packed = Packed::default();
         let mut fill = || -> Vec<Bytes> { (0..200).map(|at| packed.copy(&[at; 1_000], usize::MAX / 2)).collect() };
         let first = fill();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_replaced_again_and_again_is_packed_no_more() {
+    fn repeated_overwrites_bypass_the_arena() {
         let mut packed = Packed::default();
         let mut copies = 0;
         let mut last = packed.copy(&[0; 1_000], 1_000);

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_row_is_found_until_its_checkpoint_is_let_go() {
+    fn latest_row_is_found_until_evicted() {
         let mut rows = Rows::default();
         let first = put(&mut rows, 1, b"first");
         put(&mut rows, 2, b"early");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn places_of_rows_that_are_gone_do_not_gather() {
+    fn stale_index_entries_do_not_accumulate() {
         let mut rows = Rows::default();
         for checkpoint in 0..200 {
             for key in 0..1_000 {

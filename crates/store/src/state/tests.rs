@@ -159,7 +159,7 @@ fn with_large_rows(directory: &Path) -> FjallBackend {
 }
 
 #[test]
-fn a_file_that_changes_is_noticed_although_its_rows_are_in_memory() {
+fn file_corruption_is_detected_despite_caching() {
     for kind in ["tables", "blobs"] {
         let directory = tempfile::tempdir().unwrap();
         let backend = with_large_rows(directory.path());
@@ -172,7 +172,7 @@ fn a_file_that_changes_is_noticed_although_its_rows_are_in_memory() {
 }
 
 #[test]
-fn a_large_row_that_has_changed_on_disk_is_damage_and_never_given() {
+fn corrupt_large_row_is_never_returned() {
     let directory = tempfile::tempdir().unwrap();
     drop(with_large_rows(directory.path()));
     let file = &files_of(directory.path(), "blobs")[0];
@@ -192,7 +192,7 @@ fn a_large_row_that_has_changed_on_disk_is_damage_and_never_given() {
 
 /// Older binaries stored every row inline with its key. Such a store is read and written without conversion.
 #[test]
-fn a_store_from_before_large_rows_lay_apart_goes_on() {
+fn store_without_blob_files_remains_usable() {
     let directory = tempfile::tempdir().unwrap();
     let large = |round: u16, number: u8| row(round, vec![number; 400_000]);
     {
@@ -246,7 +246,7 @@ fn files_of(directory: &Path, kind: &str) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn fjall_keeps_its_rows() {
+fn fjall_rows_survive_reopen() {
     let directory = tempfile::tempdir().unwrap();
     for round in 0..3_u16 {
         let backend = fjall(directory.path());
@@ -261,7 +261,7 @@ fn fjall_keeps_its_rows() {
 }
 
 #[test]
-fn fjall_refuses_a_newer_format_and_rows_without_one() {
+fn fjall_rejects_newer_or_missing_format() {
     let directory = tempfile::tempdir().unwrap();
     drop(fjall(directory.path()));
     let put = |key: &[u8], value: &[u8]| {
@@ -298,7 +298,7 @@ fn fjall_refuses_a_newer_format_and_rows_without_one() {
 }
 
 #[test]
-fn a_row_without_a_shape_is_damage() {
+fn row_without_shape_is_corruption() {
     let directory = tempfile::tempdir().unwrap();
     drop(fjall(directory.path()));
     {
@@ -316,7 +316,7 @@ fn a_row_without_a_shape_is_damage() {
 
 /// Truncates the journal at many positions. The backend must contain either the whole batch or none of it.
 #[test]
-fn a_batch_is_there_as_a_whole_or_not_at_all_after_a_crash() {
+fn journaled_batch_is_atomic_after_crash() {
     let directory = tempfile::tempdir().unwrap();
     let original = directory.path().join("original");
     let backend = fjall(&original);
@@ -359,7 +359,7 @@ fn large_batch(round: u16) -> Vec<Write> {
 }
 
 #[test]
-fn a_batch_that_makes_files_of_its_own_is_there_as_a_whole_or_not_at_all_after_a_crash() {
+fn ingested_batch_is_atomic_after_crash() {
     let directory = tempfile::tempdir().unwrap();
     let original = directory.path().join("original");
     let backend = fjall(&original);
@@ -389,7 +389,7 @@ fn a_batch_that_makes_files_of_its_own_is_there_as_a_whole_or_not_at_all_after_a
 }
 
 #[test]
-fn batches_with_and_without_files_of_their_own_lie_over_one_another_in_their_order() {
+fn ingested_and_journaled_batches_apply_in_order() {
     let directory = tempfile::tempdir().unwrap();
     let backend = fjall(directory.path());
     let mut expected = BTreeMap::new();
@@ -457,7 +457,7 @@ fn state(backend: &Arc<dyn Backend>) -> State {
 }
 
 #[test]
-fn a_checkpoint_holds_exactly_the_rows_as_of_the_freeze() {
+fn checkpoint_contains_rows_as_of_freeze() {
     let backend: Arc<dyn Backend> = Arc::new(MemoryBackend::default());
     let mut state = state(&backend);
     state.put(TableId(1), b"a", row(1, "before"));
@@ -565,7 +565,7 @@ fn rows_and_their_absence_are_cached() {
 }
 
 #[test]
-fn a_backend_that_fails_is_an_error_and_loses_nothing_in_memory() {
+fn backend_failure_preserves_rows_in_memory() {
     let watched = Arc::new(Watched::default());
     let mut state = State::open(watched.clone(), StateOptions { cache_bytes: 0 });
     state.put(TableId(1), b"a", row(1, "x"));
@@ -582,7 +582,7 @@ fn a_backend_that_fails_is_an_error_and_loses_nothing_in_memory() {
 }
 
 #[test]
-fn a_checkpoint_of_another_state_ends_none() {
+fn finish_ignores_checkpoint_of_another_state() {
     let backend: Arc<dyn Backend> = Arc::new(MemoryBackend::default());
     let (mut one, mut other) = (state(&backend), state(&backend));
     one.put(TableId(1), b"a", row(1, "x"));
@@ -596,7 +596,7 @@ fn a_checkpoint_of_another_state_ends_none() {
 }
 
 #[test]
-fn dirty_bytes_follow_what_would_be_written() {
+fn dirty_bytes_track_pending_writes() {
     let backend: Arc<dyn Backend> = Arc::new(MemoryBackend::default());
     let mut state = state(&backend);
     state.put(TableId(1), b"a", row(1, vec![0; 1000]));

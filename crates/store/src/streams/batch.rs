@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_pinned() {
+    fn encoding_is_stable() {
         let (_, bytes) = sample();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         // An independent program generated these bytes from the Kafka protocol documentation.
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_read_back() {
+    fn events_round_trip() {
         let (mut events, _) = sample();
         events[1].version = u16::MAX;
         events[2].version = 2;
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_byte_behind_the_length_is_noticed() {
+    fn corruption_and_truncation_are_detected() {
         let (_, bytes) = sample();
         for at in 16..bytes.len() {
             let mut flipped = bytes.clone();
@@ -386,7 +386,7 @@ mod tests {
 
     /// Regression test for a panic that fuzzing found.
     #[test]
-    fn a_length_less_than_the_header_is_an_error() {
+    fn length_below_header_size_is_rejected() {
         let (_, mut bytes) = sample();
         bytes[8..12].fill(0);
         assert!(check(&bytes).is_err());
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_of_every_size_come_back() {
+    fn varints_round_trip() {
         for value in [
             0,
             1,
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_may_say_that_it_has_so_many_bytes_and_no_more() {
+    fn batch_length_limits_are_enforced() {
         let says = |whole: usize| {
             let mut bytes = [0; 12];
             bytes[8..].copy_from_slice(&i32::try_from(whole - UNCOUNTED_BYTES).unwrap().to_be_bytes());

@@ -87,7 +87,7 @@ fn files(disk: &CrashDisk) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn events_are_read_back_in_pages_of_any_size() {
+async fn events_are_read_with_any_page_size() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     let reader = streams.reader();
@@ -120,7 +120,7 @@ async fn events_are_read_back_in_pages_of_any_size() {
 }
 
 #[tokio::test]
-async fn nothing_is_seen_before_it_is_flushed() {
+async fn events_are_invisible_until_flushed() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[(STREAM, 0)]).unwrap();
     let reader = streams.reader();
@@ -133,7 +133,7 @@ async fn nothing_is_seen_before_it_is_flushed() {
 }
 
 #[tokio::test]
-async fn raw_batches_are_the_bytes_of_the_files() {
+async fn raw_batches_match_file_contents() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 100);
@@ -163,7 +163,7 @@ async fn raw_batches_are_the_bytes_of_the_files() {
 }
 
 #[tokio::test]
-async fn batches_hold_no_event_outside_of_the_range() {
+async fn batches_exclude_events_outside_range() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 100);
@@ -185,7 +185,7 @@ async fn batches_hold_no_event_outside_of_the_range() {
 }
 
 #[tokio::test]
-async fn streams_are_cut_back_and_made_again_byte_for_byte() {
+async fn truncated_streams_are_recreated_identically() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 300);
@@ -223,7 +223,7 @@ fn files_of(end: u64) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn events_are_found_anywhere_in_a_large_segment() {
+async fn sparse_index_finds_every_event() {
     let disk = CrashDisk::default();
     let large = StreamOptions { segment_bytes: 1 << 20 };
     let mut streams = Streams::open(
@@ -259,7 +259,7 @@ async fn events_are_found_anywhere_in_a_large_segment() {
 }
 
 #[tokio::test]
-async fn a_position_within_a_batch_or_beyond_the_files_is_an_error() {
+async fn invalid_end_position_is_rejected() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 99);
@@ -297,7 +297,7 @@ async fn a_position_within_a_batch_or_beyond_the_files_is_an_error() {
 }
 
 #[tokio::test]
-async fn every_damage_before_the_position_names_file_and_offset() {
+async fn corruption_error_reports_file_and_offset() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 99);
@@ -334,7 +334,7 @@ fn is_epoch(bytes: &[u8], at: usize) -> bool {
 }
 
 #[tokio::test]
-async fn damage_found_while_reading_is_an_error() {
+async fn read_reports_corruption() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 99);
@@ -351,7 +351,7 @@ async fn damage_found_while_reading_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_newer_format_says_so() {
+async fn newer_format_is_reported() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 3);
@@ -366,7 +366,7 @@ async fn a_newer_format_says_so() {
 }
 
 #[tokio::test]
-async fn what_was_synced_survives_any_crash() {
+async fn synced_events_survive_any_crash() {
     for seed in 0..80 {
         let mut dice = Dice(seed);
         let mut disk = CrashDisk::default();
@@ -403,7 +403,7 @@ fn all_or_none(reader: &StreamReader) -> Vec<Event> {
 }
 
 #[tokio::test]
-async fn batches_larger_than_a_segment_or_a_read_are_fine() {
+async fn oversized_batches_are_supported() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     let events: Vec<Event> = (0..3).map(|offset| event(offset, 5, 1 << 20)).collect();
@@ -425,7 +425,7 @@ async fn batches_larger_than_a_segment_or_a_read_are_fine() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused() {
+async fn invalid_offsets_and_names_are_rejected() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 3);
@@ -453,7 +453,7 @@ async fn what_makes_no_sense_is_refused() {
 }
 
 #[tokio::test]
-async fn waits_end_when_the_stream_grows_and_when_it_is_closed() {
+async fn waiters_wake_on_append_and_close() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     let reader = streams.reader();
@@ -492,7 +492,7 @@ async fn within(end: oneshot::Receiver<()>) {
 }
 
 #[tokio::test]
-async fn on_real_files_too() {
+async fn streams_work_on_real_files() {
     let directory = tempfile::tempdir().unwrap();
     let environment = environment::real::environment();
     let path = directory.path().join("streams");
@@ -508,7 +508,7 @@ async fn on_real_files_too() {
 }
 
 #[tokio::test]
-async fn segments_are_listed_found_missing_and_put_in_place() {
+async fn missing_segments_are_detected_and_installed() {
     let disk = CrashDisk::default();
     let environment = disk.environment();
     let disk_of = &*environment.disk;
@@ -577,7 +577,7 @@ async fn replay_rewrites_events_after_failed_fsync() {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_is_found_by_a_check_and_by_whoever_looks_for_the_segment() {
+async fn listing_and_digest_checks_detect_corruption() {
     let disk = CrashDisk::default();
     let environment = disk.environment();
     let mut streams = open(&disk, &[]).unwrap();
@@ -603,7 +603,7 @@ async fn a_flipped_byte_is_found_by_a_check_and_by_whoever_looks_for_the_segment
 }
 
 #[tokio::test]
-async fn a_byte_that_flips_while_a_stream_is_read_is_never_given_out() {
+async fn corrupt_events_are_never_returned() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 99);
@@ -629,7 +629,7 @@ async fn a_byte_that_flips_while_a_stream_is_read_is_never_given_out() {
 }
 
 #[tokio::test]
-async fn of_many_streams_some_stay_open_and_all_are_synced() {
+async fn streams_beyond_open_limit_are_synced() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     let names: Vec<String> = (0..STREAMS_OPEN_MAX + 2)
@@ -654,7 +654,7 @@ async fn of_many_streams_some_stay_open_and_all_are_synced() {
 }
 
 #[tokio::test]
-async fn the_events_of_one_entry_go_on_in_further_batches_once_they_are_split() {
+async fn large_entry_is_split_into_batches() {
     use machine::StateTxn;
 
     use crate::limits::STREAM_BATCH_BYTES;

@@ -115,7 +115,7 @@ fn frames_of(bytes: &[u8], piece: usize) -> Result<Vec<RawFrame>, FrameError> {
 
 proptest! {
     #[test]
-    fn what_a_client_says_is_understood(said in proptest::collection::vec((any::<u64>(), from_client()), 0..6), piece in 1..80_usize) {
+    fn client_frames_round_trip(said in proptest::collection::vec((any::<u64>(), from_client()), 0..6), piece in 1..80_usize) {
         let mut out = Vec::new();
         for (correlation, frame) in &said {
             frame.encode(*correlation, &mut out).unwrap();
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_server_says_is_understood(said in proptest::collection::vec((any::<u64>(), from_server()), 0..6), piece in 1..80_usize) {
+    fn server_frames_round_trip(said in proptest::collection::vec((any::<u64>(), from_server()), 0..6), piece in 1..80_usize) {
         let mut out = Vec::new();
         for (correlation, frame) in &said {
             frame.encode(*correlation, &mut out).unwrap();
@@ -143,7 +143,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_without_a_panic(garbage in proptest::collection::vec(any::<u8>(), 0..400), kind in 0..9_u8, piece in 1..80_usize) {
+    fn garbage_does_not_cause_a_panic(garbage in proptest::collection::vec(any::<u8>(), 0..400), kind in 0..9_u8, piece in 1..80_usize) {
         let _ = frames_of(&garbage, piece);
         let raw = RawFrame { kind, correlation: 1, body: garbage.into() };
         let _ = FromClient::decode(&raw);
@@ -151,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_frame_is_refused_without_a_panic(frame in from_server(), at in any::<proptest::sample::Index>(), by in 1..=255_u8) {
+    fn corrupt_frame_does_not_cause_a_panic(frame in from_server(), at in any::<proptest::sample::Index>(), by in 1..=255_u8) {
         let mut out = Vec::new();
         frame.encode(7, &mut out).unwrap();
         let at = at.index(out.len());
@@ -163,7 +163,7 @@ proptest! {
 }
 
 #[test]
-fn a_length_past_the_limit_is_refused_before_memory_is_taken() {
+fn invalid_length_is_rejected_before_allocating() {
     for length in [0, 8, limits::FRAME_BYTES_MAX as u32 + 1, u32::MAX] {
         let mut buffer = BytesMut::from(&length.to_le_bytes()[..]);
         let capacity = buffer.capacity();
@@ -173,13 +173,13 @@ fn a_length_past_the_limit_is_refused_before_memory_is_taken() {
 }
 
 #[test]
-fn an_http_server_is_named_as_what_it_is() {
+fn http_response_is_recognized() {
     let mut buffer = BytesMut::from(&b"HTTP/1.1 400 Bad Request\r\n"[..]);
     assert_eq!(decode(&mut buffer), Err(FrameError::Http));
 }
 
 #[test]
-fn a_frame_past_the_limit_is_not_written() {
+fn oversized_frame_is_not_written() {
     let payload = Bytes::from(vec![0; limits::FRAME_BYTES_MAX]);
     let submit = FromClient::Submit(Submit {
         claim: None,
@@ -194,7 +194,7 @@ fn a_frame_past_the_limit_is_not_written() {
 }
 
 #[test]
-fn the_largest_command_fits() {
+fn largest_command_fits_in_a_frame() {
     let submit = Submit {
         claim: Some(Claim {
             session: u64::MAX,
@@ -210,7 +210,7 @@ fn the_largest_command_fits() {
 }
 
 #[test]
-fn an_unknown_code_keeps_its_name() {
+fn unknown_code_keeps_its_name() {
     let mut out = Vec::new();
     encode(7, 1, &mut out, |out| {
         out.extend_from_slice(&[0xe7, 0x07]); // 999
@@ -229,7 +229,7 @@ fn an_unknown_code_keeps_its_name() {
 
 /// Released encodings must stay readable: lines may be added to the expected file, but never changed.
 #[test]
-fn the_bytes_of_version_1() {
+fn version_1_encoding_is_stable() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let client = |frame: FromClient| {
         let mut out = Vec::new();
@@ -312,7 +312,7 @@ fn first(bytes: &[u8]) -> RawFrame {
 }
 
 #[test]
-fn a_text_for_people_is_cut_where_it_is_encoded_and_refused_where_it_is_not() {
+fn long_detail_is_truncated_or_rejected() {
     for (letters, kept) in [
         (limits::DETAIL_BYTES_MAX, limits::DETAIL_BYTES_MAX),
         (limits::DETAIL_BYTES_MAX + 1, limits::DETAIL_BYTES_MAX),
@@ -344,7 +344,7 @@ fn a_text_for_people_is_cut_where_it_is_encoded_and_refused_where_it_is_not() {
 }
 
 #[test]
-fn a_token_is_as_long_as_identity_providers_make_them() {
+fn token_length_limit_is_enforced() {
     for (bytes, fits) in [(limits::TOKEN_BYTES_MAX, true), (limits::TOKEN_BYTES_MAX + 1, false)] {
         let hello = FromClient::Hello(Hello {
             version_min: 1,
@@ -365,7 +365,7 @@ fn a_token_is_as_long_as_identity_providers_make_them() {
 }
 
 #[test]
-fn a_hello_names_no_more_addresses_than_may_be() {
+fn hello_address_count_is_bounded() {
     let hello = |count: usize| {
         FromServer::HelloAnswer(HelloAnswer {
             version: 1,

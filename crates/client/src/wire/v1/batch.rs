@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_as_json() {
+    fn batch_responses_round_trip_as_json() {
         let applied = BatchAnswer {
             line: 1,
             outcome: BatchOutcome::Applied,
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_field_is_refused_by_name() {
+    fn unknown_field_is_named_in_error() {
         let line = r#"{"command":"open","verison":2,"payload":{}}"#;
         let error = serde_json::from_str::<BatchCommand>(line).unwrap_err();
         assert!(error.to_string().contains("verison"), "{error}");

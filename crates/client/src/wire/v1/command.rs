@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_is_shown_as_json_when_it_is_json() {
+    fn reply_is_inline_json_or_base64() {
         check(b"{\"a\": 1}", r#"{"index":7,"outcome":"applied","reply":{"a": 1}}"#);
         check(b"null", r#"{"index":7,"outcome":"applied","reply":null}"#);
         check(b"", r#"{"index":7,"outcome":"applied"}"#);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn two_forms_of_one_reply_are_refused() {
+    fn reply_with_both_encodings_is_rejected() {
         let both = r#"{"index":7,"outcome":"applied","reply":1,"reply_base64":""}"#;
         assert!(serde_json::from_str::<CommandReply>(both).is_err());
     }

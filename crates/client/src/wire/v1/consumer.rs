@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_json() {
+    fn consumer_types_serialize_as_json() {
         let record = ConsumerRecord {
             stream: "ledger.transfers".into(),
             name: "audit".into(),

@@ -59,7 +59,7 @@ mod tests {
 
     /// `docs/reference/errors.md` is generated from the error table. Run with `UPDATE_EXPECT=1` to regenerate it.
     #[test]
-    fn the_page_of_errors_shows_the_table() {
+    fn errors_page_matches_error_table() {
         let mut page = String::from(PAGE_HEAD);
         for code in Code::ALL {
             let error = ErrorInfo::from(*code);

@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn toml_and_json_say_the_same() {
+    fn toml_and_json_are_equivalent() {
         let manifest = Manifest::from_toml(
             r#"
             application = "ledger"
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_field_is_refused_by_name() {
+    fn unknown_field_is_named_in_error() {
         let error = Manifest::from_toml("application = \"a\"\nversion = 1\ntabels = []").unwrap_err();
         assert!(error.to_string().contains("tabels"), "{error}");
     }

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_events_of_a_batch_are_read() {
+    fn batch_decodes_to_events() {
         let bytes = Bytes::from(sample());
         assert_eq!(whole_bytes(&bytes), Ok(Some(bytes.len())));
         let event = |offset, key: Option<&'static [u8]>, value: &'static [u8]| EventRecord {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_any_bit_changed_is_no_batch_or_says_other_things() {
+    fn corrupt_or_truncated_batch_is_rejected() {
         let bytes = sample();
         for at in 0..bytes.len() * 8 {
             let mut changed = bytes.clone();
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_is_a_batch_without_events() {
+    fn heartbeat_is_empty_batch() {
         let bytes = heartbeat();
         assert_eq!(whole_bytes(&bytes), Ok(Some(bytes.len())));
         assert_eq!(RecordBatch::open(&bytes).unwrap().count(), 0);

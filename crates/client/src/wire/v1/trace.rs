@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stages_have_one_name_everywhere() {
+    fn stage_names_match_json() {
         for stage in StageName::ALL {
             assert_eq!(serde_json::to_value(stage).unwrap(), stage.name());
         }

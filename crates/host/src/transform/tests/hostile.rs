@@ -19,7 +19,7 @@ fn end(program: &str, document: &[u8]) -> Trap {
 }
 
 #[test]
-fn a_program_that_does_not_end_uses_up_its_fuel() {
+fn endless_program_runs_out_of_fuel() {
     for program in [
         "def f: f; f",
         "def f: 1 | f; f",
@@ -36,7 +36,7 @@ fn a_program_that_does_not_end_uses_up_its_fuel() {
 }
 
 #[test]
-fn a_program_that_recurses_or_grows_without_end_traps() {
+fn unbounded_recursion_or_growth_traps() {
     for program in [
         "def f: [f]; f",
         "def f: 1 + f; f",
@@ -59,7 +59,7 @@ fn a_program_that_recurses_or_grows_without_end_traps() {
 }
 
 #[test]
-fn a_program_or_a_document_that_nests_deep_traps() {
+fn deep_nesting_traps() {
     let nested =
         |open: &str, middle: &str, close: &str| [&open.repeat(200_000), middle, &close.repeat(200_000)].concat();
     for program in [
@@ -76,14 +76,14 @@ fn a_program_or_a_document_that_nests_deep_traps() {
 }
 
 #[test]
-fn an_expression_that_would_grow_without_end_is_refused() {
+fn oversized_regex_is_refused() {
     let (code, reason) = refused(r#"test("a{1000}{1000}{1000}")"#, b"\"a\"");
     assert_eq!(code, "program_failed");
     assert!(reason.contains("exceeded size limit"), "{reason}");
 }
 
 #[test]
-fn a_document_that_an_application_can_read_is_not_too_deep() {
+fn maximum_application_nesting_is_supported() {
     // An application's own JSON parser accepts at most 128 levels of nesting.
     let document = ["[".repeat(128), "]".repeat(128)].concat();
     let mut fixture = Fixture::new();

@@ -3,7 +3,7 @@
 use super::check;
 
 #[test]
-fn a_number_that_is_not_computed_with_stays_as_it_is_written() {
+fn untouched_numbers_keep_their_literal_form() {
     for number in [
         "12345678901234567890",
         "-3000000000",
@@ -25,7 +25,7 @@ fn a_number_that_is_not_computed_with_stays_as_it_is_written() {
 }
 
 #[test]
-fn integers_are_exact_at_any_size_and_all_else_is_a_64_bit_float() {
+fn integers_are_exact_and_others_are_f64() {
     check(
         "[12345678901234567890,3000000000,1.10,7,-7]",
         &[

@@ -21,13 +21,13 @@ fn answer(result: i64, bytes: &[u8]) -> CallOutcome {
 const PAYLOAD: &str = "(i32.const 1029) (i32.sub (local.get $len) (i32.const 5))";
 
 #[test]
-fn the_input_lies_where_the_guest_asked_for_it() {
+fn input_is_written_to_guest_buffer() {
     let body = "(memory.copy (i32.const 40001) (local.get $in) (local.get $len)) (call $done (local.get $len))";
     assert_eq!(run(body, b"xyz", &mut Memory::default()), done(b"\x01\x00c\x01\x00xyz"));
 }
 
 #[test]
-fn a_refusal_is_told_from_an_answer() {
+fn refusal_is_distinguished_from_reply() {
     let body = "(i32.store8 (i32.const 40000) (i32.const 1)) (i32.store8 (i32.const 40001) (i32.const 63)) \
                 (call $done (i32.const 1))";
     let refused = CallOutcome::Refused(Bytes::from_static(b"?"));
@@ -35,7 +35,7 @@ fn a_refusal_is_told_from_an_answer() {
 }
 
 #[test]
-fn get_gives_the_document_if_there_is_room() {
+fn get_copies_document_if_it_fits() {
     let get = |room: u32| {
         let get = format!("(call $get (i32.const 0) (i32.const 1) {PAYLOAD} (i32.const 40009) (i32.const {room}))");
         result_and(&get, 2)
@@ -112,7 +112,7 @@ fn scan_writes_as_many_pairs_as_fit() {
 }
 
 #[test]
-fn emit_appends_an_event_with_or_without_a_key() {
+fn emit_appends_keyed_and_unkeyed_events() {
     let mut memory = Memory::default();
     let emit = |key: &str| {
         format!("(call $emit (i32.const 1) (i32.const 1) {key} (i32.const 8) (i32.const 4)) (call $done (i32.const 0))")
@@ -125,7 +125,7 @@ fn emit_appends_an_event_with_or_without_a_key() {
 }
 
 #[test]
-fn time_index_and_random_come_from_the_context() {
+fn time_index_and_random_come_from_context() {
     let mut memory = Memory {
         time: TimeMs(u64::MAX),
         index: Index(7),
@@ -150,7 +150,7 @@ fn cost(body: &str, memory: &mut Memory) -> u64 {
 }
 
 #[test]
-fn host_calls_cost_what_the_table_says() {
+fn host_call_costs_match_table() {
     // The guest's own instructions cost one unit per argument, four for the call, and one for a drop.
     let get =
         "(drop (call $get (i32.const 0) (i32.const 1) (i32.const 1029) (i32.const 1) (i32.const 0) (i32.const 0)))";
@@ -185,7 +185,7 @@ fn host_calls_cost_what_the_table_says() {
 }
 
 #[test]
-fn reading_large_documents_uses_up_the_fuel() {
+fn large_reads_exhaust_fuel() {
     let mut memory = Memory::default();
     memory.rows.insert(b"b".to_vec(), vec![0; 1_000_000].into());
     let body = "(loop (drop (call $get (i32.const 0) (i32.const 1) (i32.const 1029) (i32.const 1) (i32.const 0) \

@@ -12,7 +12,7 @@ use crate::wasm::Module;
 const COUNTING: &str = "(if (i32.gt_u (local.get $len) (i32.const 5)) (then unreachable)) (call $count)";
 
 #[test]
-fn an_instance_lives_for_one_entry() {
+fn instance_lives_for_one_entry() {
     let mut ready = Ready::new(&guest(COUNTING));
     let mut memory = Memory::default();
     assert_eq!(ready.apply(b"", &mut memory), counted(1));
@@ -22,7 +22,7 @@ fn an_instance_lives_for_one_entry() {
 }
 
 #[test]
-fn an_instance_ends_with_its_trap() {
+fn trap_discards_instance() {
     let mut ready = Ready::new(&guest(COUNTING));
     let mut memory = Memory::default();
     assert_eq!(ready.apply(b"", &mut memory), counted(1));
@@ -31,7 +31,7 @@ fn an_instance_ends_with_its_trap() {
 }
 
 #[test]
-fn commands_queries_and_conversions_do_not_share_an_instance() {
+fn call_kinds_use_separate_instances() {
     let mut ready = Ready::new(&guest(COUNTING));
     let mut memory = Memory::default();
     for round in 1..=3 {
@@ -44,7 +44,7 @@ fn commands_queries_and_conversions_do_not_share_an_instance() {
 }
 
 #[test]
-fn applications_of_the_same_module_do_not_share_an_instance() {
+fn applications_sharing_module_use_separate_instances() {
     let mut ready = Ready::new(&guest(COUNTING));
     let mut memory = Memory::default();
     assert_eq!(ready.apply(b"", &mut memory), counted(1));
@@ -55,7 +55,7 @@ fn applications_of_the_same_module_do_not_share_an_instance() {
 }
 
 #[test]
-fn two_versions_live_side_by_side() {
+fn two_versions_have_separate_instances() {
     let one = wat::parse_str(guest(COUNTING)).expect("text");
     let two = wat::parse_str(guest("(call $count)")).expect("text");
     let registry = Registry::new(Vec::new());
@@ -72,7 +72,7 @@ fn two_versions_live_side_by_side() {
 }
 
 #[test]
-fn memory_is_as_in_the_module_after_an_entry() {
+fn memory_is_reset_between_entries() {
     // The guest sums one byte of every page and dirties each of them, including pages beyond its initial memory.
     let body = "(drop (memory.grow (i32.const 98)))
         (loop
@@ -89,7 +89,7 @@ fn memory_is_as_in_the_module_after_an_entry() {
 }
 
 #[test]
-fn what_is_not_ready_is_not_called() {
+fn unprepared_code_is_not_called() {
     let ready = Ready::new(&guest(COUNTING));
     let mut host = Registry::new(Vec::new()).host();
     let error = host.call(&ready.manifest, &ready.code, apply(b""), &mut Memory::default());
@@ -106,7 +106,7 @@ fn what_is_not_ready_is_not_called() {
 }
 
 #[test]
-fn a_host_can_move_between_threads() {
+fn host_is_send() {
     fn is_send<T: Send>(_: &T) {}
     fn is_shared<T: Send + Sync + Clone>(_: &T) {}
     let registry = Registry::new(Vec::new());
@@ -152,7 +152,7 @@ fn two_hosts_agree_on_outcome_effects_and_fuel() {
 }
 
 #[test]
-fn compiling_again_gives_the_same_module() {
+fn recompiling_gives_same_digest() {
     let bytes = wat::parse_str(guest(COUNTING)).expect("text");
     let once = Module::prepare(&bytes).expect("ready");
     let again = Module::prepare(&bytes).expect("ready");
@@ -204,7 +204,7 @@ impl Context for Converting {
 }
 
 #[test]
-fn a_host_call_may_itself_make_calls() {
+fn host_call_can_make_nested_calls() {
     // The guest reads three times. The conversions are counted by the other host's instance, and the reads still reach
     // the context.
     let get =

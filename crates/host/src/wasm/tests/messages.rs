@@ -25,7 +25,7 @@ fn run(text: &str) -> (CallOutcome, Told) {
 }
 
 #[test]
-fn a_panic_says_why_and_the_log_where() {
+fn panic_reports_message_and_backtrace() {
     let (outcome, told) = run(&guest_with("(call $charge) (i64.const 0)", MESSAGES));
     let why = "panicked at src/lib.rs:7:9: out of fees";
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Panic(why.into())));
@@ -41,14 +41,14 @@ fn a_panic_says_why_and_the_log_where() {
 }
 
 #[test]
-fn a_call_that_ends_well_tells_its_lines_alone() {
+fn successful_call_reports_only_log_lines() {
     let (outcome, told) = run(&guest_with("(call $done (i32.const 0))", MESSAGES));
     assert!(matches!(outcome, CallOutcome::Done(_)));
     assert_eq!((told.trap, told.lines.lines().count()), (None, 2));
 }
 
 #[test]
-fn where_no_messages_are_the_processor_says_what_it_found() {
+fn trap_without_message_reports_engine_reason() {
     let (outcome, told) = run(&guest("(drop (i32.div_u (i32.const 1) (local.get $i))) unreachable"));
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Guest));
     assert!(

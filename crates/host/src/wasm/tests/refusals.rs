@@ -10,7 +10,7 @@ fn refused(text: &str) -> PrepareError {
 }
 
 #[test]
-fn bytes_must_be_those_that_were_announced() {
+fn module_must_match_digest() {
     let registry = Registry::new(Vec::new());
     let bytes = wat::parse_str(guest("(i64.const 0)")).expect("text");
     let other = Code::Wasm {
@@ -27,7 +27,7 @@ fn bytes_must_be_those_that_were_announced() {
 }
 
 #[test]
-fn the_meter_must_be_known() {
+fn unknown_meter_is_rejected() {
     let registry = Registry::new(Vec::new());
     let bytes = wat::parse_str(guest("(i64.const 0)")).expect("text");
     let code = Code::Wasm {
@@ -41,7 +41,7 @@ fn the_meter_must_be_known() {
 }
 
 #[test]
-fn a_module_must_keep_to_the_interface() {
+fn module_must_conform_to_abi() {
     let registry = Registry::new(Vec::new());
     let check = |bytes: &[u8]| registry.check(bytes).map_err(|error| error.code());
     let text = |text: &str| wat::parse_str(text).expect("the test's own text");
@@ -63,13 +63,13 @@ fn a_module_must_keep_to_the_interface() {
 }
 
 #[test]
-fn a_module_must_speak_this_version() {
+fn unsupported_abi_version_is_rejected() {
     let text = guest("(i64.const 0)").replace("(result i32) (i32.const 1))", "(result i32) (i32.const 2))");
     assert_eq!(refused(&text), PrepareError::AbiVersion { found: 2, known: 1 });
 }
 
 #[test]
-fn a_module_is_tried() {
+fn self_test_failure_rejects_module() {
     for (fields, says) in [
         (
             "(func $start unreachable) (start $start)",
@@ -97,7 +97,7 @@ fn a_module_is_tried() {
 }
 
 #[test]
-fn a_start_function_is_run_in_each_instance() {
+fn start_function_runs_in_each_instance() {
     let text = guest_with(
         "(call $count)",
         "(func $start (global.set $calls (i32.const 7))) (start $start)",
@@ -120,7 +120,7 @@ fn native_code_must_be_linked_in() {
 }
 
 #[test]
-fn making_ready_again_or_at_once_is_the_same() {
+fn repeated_and_concurrent_prepare_agree() {
     let bytes = wat::parse_str(guest("(i64.const 12345)")).expect("text");
     let registry = Registry::new(Vec::new());
     let prepare = || {

@@ -23,7 +23,7 @@ fn misuse(body: &str) -> (FailureCode, String) {
 }
 
 #[test]
-fn a_guests_own_traps() {
+fn guest_faults_trap() {
     for body in [
         "unreachable",
         "(drop (i32.div_u (i32.const 1) (local.get $i))) unreachable",
@@ -39,7 +39,7 @@ fn a_guests_own_traps() {
 }
 
 #[test]
-fn an_answer_that_is_none_is_a_trap() {
+fn invalid_output_traps() {
     for body in [
         "(i64.const 0)",
         "(i64.const -1)",
@@ -56,7 +56,7 @@ fn fuel_runs_out() {
 }
 
 #[test]
-fn an_overdraft_at_the_very_end_counts() {
+fn fuel_overrun_after_last_check_traps() {
     // The guest spends about 10,000 units per round, then one unit per byte of a document, and then 800 in a block
     // without a fuel check. If the document is one byte too long, the call returns with negative fuel.
     let body = |rounds: u64| {
@@ -87,7 +87,7 @@ fn an_overdraft_at_the_very_end_counts() {
 }
 
 #[test]
-fn a_trap_costs_the_whole_budget() {
+fn trap_costs_whole_budget() {
     let mut ready = Ready::new(&guest("unreachable"));
     ready.apply(b"", &mut Memory::default());
     assert_eq!(ready.host.fuel_spent(), limits::FUEL_MAX);
@@ -120,7 +120,7 @@ fn on_stack(bytes: usize, test: fn()) {
 }
 
 #[test]
-fn endless_recursion_is_cut_off_on_a_small_stack() {
+fn endless_recursion_traps_on_small_stack() {
     on_stack(256 << 10, recursion_is_cut_off);
 }
 
@@ -135,7 +135,7 @@ fn module_compiles_on_a_small_stack() {
 }
 
 #[test]
-fn endless_recursion_is_cut_off_on_a_workers_stack() {
+fn endless_recursion_traps_on_worker_stack() {
     on_stack(144 << 20, recursion_is_cut_off);
 }
 
@@ -165,7 +165,7 @@ fn deepest(instructions: usize) -> u64 {
 }
 
 #[test]
-fn calls_go_as_deep_as_they_may_and_no_call_deeper() {
+fn depth_limit_scales_with_frame_size() {
     // Each instruction adds a fixed number of depth units to a frame. Comparing two frame sizes reveals that number.
     let (small, large) = (deepest(1000), deepest(2000));
     let (unit_small, unit_large) = (limits::DEPTH_MAX / small, limits::DEPTH_MAX / large);
@@ -176,7 +176,7 @@ fn calls_go_as_deep_as_they_may_and_no_call_deeper() {
 }
 
 #[test]
-fn a_native_overflow_is_a_fault_of_the_host() {
+fn native_stack_overflow_is_engine_error() {
     // This engine has less stack than the meter's depth limit requires, which is never the case on a node.
     let engine = Engine::new(256 << 10, Reservation::Ahead).expect("an engine");
     let text = guest_with("(call $deep (i32.const 1)) (i64.const 0)", RECURSION);
@@ -194,20 +194,20 @@ fn a_native_overflow_is_a_fault_of_the_host() {
 }
 
 #[test]
-fn a_refused_host_call_ends_the_guest() {
+fn rejected_host_call_aborts_guest() {
     let unknown = "(call $put (i32.const 8) (i32.const 4) (i32.const 0) (i32.const 1) (i32.const 0) (i32.const 1)) \
                    (call $done (i32.const 0))";
     assert_eq!(misuse(unknown), (FailureCode::Misuse, "no nope".into()));
 }
 
 #[test]
-fn a_failing_disk_is_not_the_guests_doing() {
+fn disk_failure_is_not_a_guest_fault() {
     let broken = "(call $delete (i32.const 2) (i32.const 6) (i32.const 0) (i32.const 1)) (call $done (i32.const 0))";
     assert_eq!(trap(broken), Trap::Stop(Stop::Halt("the disk is gone".into())));
 }
 
 #[test]
-fn pointers_outside_the_memory_are_misuse() {
+fn out_of_bounds_input_pointer_is_misuse() {
     let done = "(call $done (i32.const 0))";
     for (call, what) in [
         (
@@ -246,7 +246,7 @@ fn pointers_outside_the_memory_are_misuse() {
 }
 
 #[test]
-fn places_for_results_outside_the_memory_are_misuse() {
+fn out_of_bounds_output_pointer_is_misuse() {
     let mut memory = super::three_rows();
     for (call, what) in [
         (
@@ -269,14 +269,14 @@ fn places_for_results_outside_the_memory_are_misuse() {
 }
 
 #[test]
-fn a_name_that_is_not_text_is_misuse() {
+fn non_utf8_name_is_misuse() {
     let (_, detail) =
         misuse("(call $delete (i32.const 12) (i32.const 1) (i32.const 0) (i32.const 1)) (call $done (i32.const 0))");
     assert!(detail.contains("the table that it gave is not UTF-8"), "{detail}");
 }
 
 #[test]
-fn an_answer_past_its_limit_is_too_large() {
+fn oversized_reply_is_rejected() {
     let body = |bytes: usize| format!("(drop (memory.grow (i32.const 30))) (call $done (i32.const {bytes}))");
     let largest = run(&body(limits::COMMAND_BYTES_MAX), b"", &mut Memory::default());
     assert!(matches!(largest, CallOutcome::Done(bytes) if bytes.len() == limits::COMMAND_BYTES_MAX));
@@ -285,7 +285,7 @@ fn an_answer_past_its_limit_is_too_large() {
 }
 
 #[test]
-fn memory_grows_to_the_limit_and_no_further() {
+fn memory_growth_stops_at_limit() {
     let grow = |pages: u32| {
         format!("(i32.store (i32.const 40001) (memory.grow (i32.const {pages}))) (call $done (i32.const 4))")
     };
@@ -303,7 +303,7 @@ fn memory_grows_to_the_limit_and_no_further() {
 }
 
 #[test]
-fn a_buffer_that_does_not_hold_the_input_is_a_trap() {
+fn undersized_input_buffer_traps() {
     let mut ready = Ready::new(&guest("(call $done (i32.const 0))"));
     // Test guests return the same buffer for any requested size. It starts 130,048 bytes before the end of memory.
     let fits = vec![0; 131_072 - 1_024 - 5];
@@ -316,6 +316,6 @@ fn a_buffer_that_does_not_hold_the_input_is_a_trap() {
 }
 
 #[test]
-fn the_tests_answers_lie_where_they_say() {
+fn output_address_matches_guest_template() {
     assert!(guest("").contains(&(ANSWER.parse::<u64>().expect("a number") << 32).to_string()));
 }

@@ -45,7 +45,7 @@ impl Run {
 }
 
 #[test]
-fn a_change_goes_on_without_a_voter_that_is_down_once_all_others_are_ready() {
+fn change_proceeds_without_unavailable_voter() {
     let (mut run, change) = Run::planned_for_three(Level(2));
     run.ready(1, change);
     assert_eq!(
@@ -67,7 +67,7 @@ fn a_change_goes_on_without_a_voter_that_is_down_once_all_others_are_ready() {
 }
 
 #[test]
-fn a_voter_that_is_back_counts_again() {
+fn returning_voter_counts_again() {
     let (mut run, change) = Run::planned_for_three(Level(2));
     run.ready(1, change);
     run.ready(2, change);
@@ -84,7 +84,7 @@ fn a_voter_that_is_back_counts_again() {
 }
 
 #[test]
-fn no_change_goes_on_without_a_majority() {
+fn change_requires_ready_majority() {
     let (mut run, change) = Run::planned_for_three(Level(2));
     run.ready(1, change);
     assert_eq!(run.next_without(change, [NodeId(2), NodeId(3)]), None);
@@ -102,7 +102,7 @@ fn no_change_goes_on_without_a_majority() {
 }
 
 #[test]
-fn every_voter_counts_at_level_1_and_for_linked_versions() {
+fn level_1_and_native_versions_require_all_voters() {
     let (mut run, change) = Run::planned_for_three(Level(1));
     run.ready(1, change);
     run.ready(2, change);

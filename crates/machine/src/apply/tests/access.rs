@@ -75,7 +75,7 @@ impl Run {
 }
 
 #[test]
-fn only_an_administrator_says_who_may_do_what_and_the_first_is_made_by_a_members_owner() {
+fn only_owner_or_administrator_changes_access() {
     let mut run = Run::at(Level(2));
     assert_eq!(run.access(None, give("eve", "admin")), "permission_denied");
     assert_eq!(run.access(named("eve"), give("eve", "admin")), "permission_denied");
@@ -98,7 +98,7 @@ fn only_an_administrator_says_who_may_do_what_and_the_first_is_made_by_a_members
 }
 
 #[test]
-fn what_was_granted_is_checked_where_it_is_applied() {
+fn apply_enforces_current_roles() {
     let mut run = Run::closed();
     assert_eq!(run.sends(named("bob"), None), "applied");
     assert_eq!(run.sends(None, None), "permission_denied");
@@ -171,7 +171,7 @@ fn apply_enforces_collection_grants_from_level_3() {
 }
 
 #[test]
-fn a_session_is_whose_who_opened_it() {
+fn session_belongs_to_its_opener() {
     let mut run = Run::closed();
     let opened = run.control(Body::OpenSession.asked_by(by(named("bob"))));
     let Decision::SessionOpened { session, .. } = opened else {
@@ -203,7 +203,7 @@ fn a_session_is_whose_who_opened_it() {
 }
 
 #[test]
-fn a_token_counts_until_it_is_revoked_and_nobody_takes_their_own_last_key() {
+fn revocation_works_and_prevents_self_lockout() {
     let mut run = Run::closed();
     let hash = Digest::of(b"secret");
     let token = Some(TokenId::of(&hash));
@@ -240,7 +240,7 @@ fn a_token_counts_until_it_is_revoked_and_nobody_takes_their_own_last_key() {
 }
 
 #[test]
-fn where_the_administrators_keys_are_lost_the_owners_of_a_majority_make_new_ones() {
+fn majority_of_owners_recovers_administrator() {
     let mut run = Run::closed();
     let of = |node: u64| {
         Some(Caller {
@@ -274,7 +274,7 @@ fn where_the_administrators_keys_are_lost_the_owners_of_a_majority_make_new_ones
 }
 
 #[test]
-fn a_copy_takes_no_tokens_of_the_cluster_it_is_of_unless_told_so() {
+fn cluster_copy_drops_tokens_by_default() {
     let mut run = Run::closed();
     let add = ChangeAccess::AddToken {
         scram: crate::ScramKeys {
@@ -311,7 +311,7 @@ fn a_copy_takes_no_tokens_of_the_cluster_it_is_of_unless_told_so() {
 }
 
 #[test]
-fn the_audit_tells_who_asked_for_what_and_what_came_of_it() {
+fn audit_records_requester_request_and_outcome() {
     let mut run = Run::closed();
     run.asks(named("bob"), Body::MarkDigest);
     let told = run.rows.events.iter().filter(|(stream, _)| stream == AUDIT_STREAM);
@@ -328,7 +328,7 @@ fn the_audit_tells_who_asked_for_what_and_what_came_of_it() {
 }
 
 #[test]
-fn an_application_knows_who_asks() {
+fn application_can_read_caller() {
     let mut run = Run::closed();
     let groups = ["ops".to_owned()].into();
     let bob = Caller {
@@ -359,7 +359,7 @@ fn an_application_knows_who_asks() {
 }
 
 #[test]
-fn roles_and_names_are_checked() {
+fn role_and_principal_names_are_validated() {
     let mut run = Run::closed();
     let ada = || named("ada");
     let role = |role: &str| ChangeAccess::SetRole {
@@ -393,7 +393,7 @@ fn roles_and_names_are_checked() {
 }
 
 #[test]
-fn what_a_cluster_knows_of_rights_is_bounded() {
+fn access_state_size_is_limited() {
     let mut run = Run::closed();
     let name = |place: usize| format!("{place:0>width$}", width = crate::limits::PRINCIPAL_BYTES_MAX);
     let fit = (0..).find(|place| run.access(named("ada"), give(&name(*place), "reader")) != "done");

@@ -28,7 +28,7 @@ fn reason(decision: Decision) -> String {
 }
 
 #[test]
-fn a_change_in_the_way_is_ended_by_each_step_that_is_offered_and_by_no_other() {
+fn rejection_suggests_only_valid_steps() {
     for stage in [Stage::Preparing, Stage::Ready, Stage::Switched] {
         for (word, step) in [
             ("finalize", Step::Finalize),
@@ -49,7 +49,7 @@ fn a_change_in_the_way_is_ended_by_each_step_that_is_offered_and_by_no_other() {
 }
 
 #[test]
-fn a_step_that_is_refused_names_the_stage_once() {
+fn rejected_step_names_stage_once() {
     let (mut run, change) = at(Stage::Switched);
     assert_eq!(run.step(change, Step::Finalize), "done");
     let revert = ChangeStep {

@@ -70,7 +70,7 @@ impl Run {
 }
 
 #[test]
-fn a_version_is_let_go_once_there_is_no_way_back_to_it() {
+fn version_is_retired_after_finalize() {
     let mut run = Run::new();
     let first = run.planned(1, 1, &[]);
     assert_eq!((run.kept(), run.needed()), (vec![], vec![1]), "it is to be made ready");
@@ -96,7 +96,7 @@ fn a_version_is_let_go_once_there_is_no_way_back_to_it() {
 }
 
 #[test]
-fn a_version_that_may_be_called_is_not_let_go() {
+fn callable_version_is_not_retired() {
     let mut run = Run::new();
     let first = run.switched(1, 1, &[]);
     run.step(first, Step::Finalize);
@@ -134,7 +134,7 @@ fn taken_back(rows: &[&str]) -> Run {
 }
 
 #[test]
-fn a_version_that_was_taken_back_stays_as_long_as_rows_of_its_shape_do() {
+fn reverted_version_is_retained_for_its_rows() {
     let mut run = taken_back(&["b 2"]);
     run.convert_all();
     run.let_go();
@@ -155,7 +155,7 @@ fn a_version_that_was_taken_back_stays_as_long_as_rows_of_its_shape_do() {
 }
 
 #[test]
-fn what_was_let_go_is_not_asked_for_again_by_what_comes_later() {
+fn later_versions_never_call_retired_code() {
     let mut run = taken_back(&["b 2"]);
     run.convert_all();
     run.let_go();
@@ -180,7 +180,7 @@ fn what_was_let_go_is_not_asked_for_again_by_what_comes_later() {
 }
 
 #[test]
-fn a_version_removed_with_its_application_is_called_by_nobody() {
+fn removing_application_retires_its_versions() {
     let mut run = Run::new();
     let change = run.switched(1, 1, &[]);
     run.step(change, Step::Finalize);
@@ -278,7 +278,7 @@ impl Run {
 proptest! {
     /// The test harness deletes retired code, so an entry that needed it would park every node.
     #[test]
-    fn no_entry_asks_for_what_was_let_go(steps in proptest::collection::vec(next(), 0..80)) {
+    fn no_entry_needs_retired_code(steps in proptest::collection::vec(next(), 0..80)) {
         let mut run = Run::new();
         run.switched(5, 1, &[2]);
         for next in &steps {
@@ -296,7 +296,7 @@ proptest! {
 }
 
 #[test]
-fn a_module_goes_when_no_version_needs_it_and_a_while_has_passed() {
+fn unused_module_is_deleted_after_idle_period() {
     let mut run = Run::new();
     let (one, two) = (run.send_module(b"one"), run.send_module(b"two"));
     let Decision::Planned(first) = run.plan_module(1, one) else {
@@ -352,7 +352,7 @@ fn a_module_goes_when_no_version_needs_it_and_a_while_has_passed() {
 }
 
 #[test]
-fn a_module_that_was_sent_for_nothing_goes_too() {
+fn incomplete_module_is_deleted() {
     let mut run = Run::new();
     let part = Digest::of(b"never whole");
     run.control(Body::ModuleChunk(ModuleChunk {

@@ -97,7 +97,7 @@ fn refusal(decision: &Decision) -> &str {
 }
 
 #[test]
-fn a_client_that_still_sends_an_older_version_is_served_by_programs() {
+fn old_payload_versions_are_upcast() {
     let mut run = Run::with_transform();
     run.outcome("put", "a one");
     let dropped = run.plan_contracted(Safeguards::default(), vec![]);
@@ -137,7 +137,7 @@ fn a_client_that_still_sends_an_older_version_is_served_by_programs() {
 }
 
 #[test]
-fn a_program_that_fails_is_a_clean_failure_that_names_it_and_changes_nothing() {
+fn failed_upcast_reports_program_without_effects() {
     for (program, why) in [("fail", "it cannot"), ("loop", "used up its fuel")] {
         let mut run = Run::with_transform();
         run.outcome("put", "a one");
@@ -155,7 +155,7 @@ fn a_program_that_fails_is_a_clean_failure_that_names_it_and_changes_nothing() {
 }
 
 #[test]
-fn a_program_that_fails_counts_as_a_trap_of_the_new_version() {
+fn failed_upcast_counts_as_trap() {
     let mut run = Run::with_transform();
     run.outcome("put", "a one");
     let safeguards = Safeguards {
@@ -168,7 +168,7 @@ fn a_program_that_fails_counts_as_a_trap_of_the_new_version() {
 }
 
 #[test]
-fn programs_need_what_runs_them_and_that_cannot_be_removed_under_them() {
+fn upcasts_require_transform_application() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let missing = run.plan_contracted(Safeguards::default(), vec![upcast(1, 3, "!")]);
@@ -193,7 +193,7 @@ fn programs_need_what_runs_them_and_that_cannot_be_removed_under_them() {
 }
 
 #[test]
-fn what_runs_programs_is_removed_once_nobody_has_any_and_until_then_it_is_said_who() {
+fn transform_removal_is_blocked_by_dependents() {
     let mut run = Run::with_transform();
     let says = |run: &mut Run, parts: &[&str]| {
         let refused = run.remove(TRANSFORM, "");
@@ -255,7 +255,7 @@ fn what_runs_programs_is_removed_once_nobody_has_any_and_until_then_it_is_said_w
 }
 
 #[test]
-fn a_version_reads_its_own_configuration() {
+fn version_reads_its_own_configuration() {
     let plan = |run: &mut Run, config: &str| {
         let contract = Contract {
             config: config.into(),

@@ -59,7 +59,7 @@ impl Run {
 }
 
 #[test]
-fn rows_are_converted_batch_after_batch_and_those_written_meanwhile_are_passed_by() {
+fn conversion_runs_in_batches_skipping_current_rows() {
     let mut run = Run::finalized(5);
     assert_eq!(run.shapes(), [1, 1, 1, 1, 1]);
     assert!(run.batch(2).is_some());
@@ -85,7 +85,7 @@ fn rows_are_converted_batch_after_batch_and_those_written_meanwhile_are_passed_b
 }
 
 #[test]
-fn a_batch_that_is_not_the_next_one_does_nothing() {
+fn out_of_sequence_batch_is_rejected() {
     let mut run = Run::finalized(3);
     let first = next_batch(run.machine.catalog(), "notes", 1).unwrap();
     run.control(Body::ConvertRows(first.clone()));
@@ -109,7 +109,7 @@ fn a_batch_that_is_not_the_next_one_does_nothing() {
 }
 
 #[test]
-fn one_entry_looks_at_so_many_rows_and_bytes_whatever_it_asks_for() {
+fn batch_is_limited_in_rows_and_bytes() {
     let mut run = Run::finalized(0);
     run.put_rows(crate::limits::CONVERT_ROWS_MAX + 1, b"x");
     run.batch(u64::MAX);
@@ -124,7 +124,7 @@ fn one_entry_looks_at_so_many_rows_and_bytes_whatever_it_asks_for() {
 }
 
 #[test]
-fn a_row_that_cannot_be_converted_is_listed_and_hurts_nothing() {
+fn unconvertible_row_is_reported_and_unchanged() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     for row in 0..crate::limits::CONVERSION_SAMPLES_MAX + 2 {
@@ -147,7 +147,7 @@ fn a_row_that_cannot_be_converted_is_listed_and_hurts_nothing() {
 }
 
 #[test]
-fn it_is_paused_and_paced_by_entries_and_begins_anew_where_a_version_wrote_behind_it() {
+fn conversion_pauses_throttles_and_restarts_after_revert() {
     let mut run = Run::finalized(4);
     let steer = |run: &mut Run, paused, rate| {
         let application = "notes".into();
@@ -183,7 +183,7 @@ fn it_is_paused_and_paced_by_entries_and_begins_anew_where_a_version_wrote_behin
 }
 
 #[test]
-fn what_a_version_wrote_that_was_taken_back_and_what_lies_there_at_a_new_installation_are_converted_too() {
+fn conversion_runs_after_revert_and_reinstall() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -207,7 +207,7 @@ fn what_a_version_wrote_that_was_taken_back_and_what_lies_there_at_a_new_install
 }
 
 #[test]
-fn what_rows_come_to_bounds_an_entry_as_well_as_what_they_are() {
+fn batch_limit_counts_converted_size() {
     let mut run = Run::finalized(3);
     let batch = next_batch(run.machine.catalog(), "notes", 100).unwrap();
     let bytes = Entry {

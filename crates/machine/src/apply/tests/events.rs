@@ -79,7 +79,7 @@ fn code(decision: &Decision) -> &str {
 }
 
 #[test]
-fn events_carry_the_version_of_whoever_emitted_them_and_come_down_from_it() {
+fn events_carry_emitter_version_and_downcast() {
     let mut run = Run::with_transform();
     run.outcome("put", "a one");
     let first = run.emitting(2, events(3, &[(3, 2, "!"), (2, 1, "?")]), Safeguards::default());
@@ -106,7 +106,7 @@ fn events_carry_the_version_of_whoever_emitted_them_and_come_down_from_it() {
 }
 
 #[test]
-fn an_event_of_the_old_version_is_of_the_old_version_in_the_entry_that_goes_back() {
+fn automatic_revert_switches_event_version_mid_entry() {
     let mut run = Run::with_transform();
     let safeguards = Safeguards {
         revert_on_trap: true,
@@ -134,7 +134,7 @@ fn an_event_of_the_old_version_is_of_the_old_version_in_the_entry_that_goes_back
 }
 
 #[test]
-fn a_version_that_does_not_serve_a_pinned_consumer_is_refused_unless_it_says_why() {
+fn breaking_pinned_consumer_requires_override() {
     let mut run = Run::with_transform();
     assert_eq!(code(&run.pin("audit", Some(1))), "done");
     let unserved = run.plan_emitting(2, events(2, &[]), Safeguards::default());
@@ -167,7 +167,7 @@ fn a_version_that_does_not_serve_a_pinned_consumer_is_refused_unless_it_says_why
 }
 
 #[test]
-fn a_consumer_is_pinned_to_what_it_can_be_given_and_no_longer_than_it_is_there() {
+fn pin_requires_servable_version_and_existing_consumer() {
     let mut run = Run::with_transform();
     for version in [0, 2] {
         assert_eq!(
@@ -211,7 +211,7 @@ fn a_consumer_is_pinned_to_what_it_can_be_given_and_no_longer_than_it_is_there()
 }
 
 #[test]
-fn a_dry_run_says_who_goes_on_getting_what() {
+fn dry_run_reports_effect_on_pinned_consumers() {
     let mut run = Run::with_transform();
     run.pin("audit", Some(1));
     let plan = PlanApplication {

@@ -52,7 +52,7 @@ fn fault<T>() -> Result<T, Stop> {
 }
 
 #[test]
-fn it_ends_the_node_that_reads_or_writes_a_row() {
+fn engine_fault_in_command_stops_node() {
     let (mut run, _) = reshaped();
     assert_eq!(applied(&mut run, put("a two")), fault(), "read in shape 2");
     let (mut run, _) = reshaped();
@@ -64,7 +64,7 @@ fn it_ends_the_node_that_reads_or_writes_a_row() {
 }
 
 #[test]
-fn it_ends_the_node_that_converts_rows_in_the_background() {
+fn engine_fault_in_background_conversion_stops_node() {
     let (mut run, change) = reshaped();
     assert_eq!(run.step(change, Step::Finalize), "done");
     let batch = next_batch(run.machine.catalog(), "notes", 10).expect("one is due");
@@ -72,7 +72,7 @@ fn it_ends_the_node_that_converts_rows_in_the_background() {
 }
 
 #[test]
-fn a_read_that_meets_it_can_be_tried_elsewhere() {
+fn engine_fault_makes_read_unavailable() {
     let (mut run, _) = reshaped();
     let read = Read::Get {
         application: "notes".into(),
@@ -84,7 +84,7 @@ fn a_read_that_meets_it_can_be_tried_elsewhere() {
 }
 
 #[test]
-fn no_stored_row_is_said_to_be_at_fault_for_it() {
+fn engine_fault_in_verification_stops_node() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");

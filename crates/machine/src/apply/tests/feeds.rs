@@ -29,7 +29,7 @@ impl Run {
 }
 
 #[test]
-fn each_change_is_told_once_the_feed_is_on() {
+fn enabled_feed_records_every_change() {
     let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");

@@ -20,7 +20,7 @@ fn force_manifest(run: &mut Run, manifest: Manifest) -> Result<Vec<&'static str>
 }
 
 #[test]
-fn a_forced_version_answers_from_the_next_entry_on_and_takes_no_index() {
+fn forced_version_activates_without_log_entry() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -36,7 +36,7 @@ fn a_forced_version_answers_from_the_next_entry_on_and_takes_no_index() {
 }
 
 #[test]
-fn what_runs_of_its_application_ends_and_only_what_cannot_be_tried_is_refused() {
+fn forcing_ends_running_change_unless_rejected() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let planned = run.planned(2, 1, &[]);
@@ -52,7 +52,7 @@ fn what_runs_of_its_application_ends_and_only_what_cannot_be_tried_is_refused() 
 }
 
 #[test]
-fn a_version_that_an_upgrade_would_refuse_is_tried_and_that_is_told() {
+fn forcing_reports_overridden_rejections() {
     let mut run = Run::new();
     run.switched(2, 1, &[]);
     run.outcome("put", "a one");
@@ -68,7 +68,7 @@ fn a_version_that_an_upgrade_would_refuse_is_tried_and_that_is_told() {
 }
 
 #[test]
-fn the_requests_of_an_entry_are_seen_without_applying_it() {
+fn requests_are_readable_without_applying() {
     let request = Request {
         caller: None,
         claim: None,

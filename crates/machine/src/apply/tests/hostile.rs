@@ -52,7 +52,7 @@ proptest! {
     #![proptest_config(cases(500))]
 
     #[test]
-    fn hostile_entries_are_applied_or_leave_everything_as_it_was(
+    fn mutated_entries_apply_or_change_nothing(
         entries in prop::collection::vec(mutated(entries()), 1..12)
     ) {
         let mut run = Run::new();
@@ -72,7 +72,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_happens_to_topics_and_groups_a_restart_finds_what_was_in_memory(
+    fn kafka_state_survives_restart_after_mutated_entries(
         changes in prop::collection::vec(any::<(prop::sample::Index, prop::sample::Index, u8)>(), 0..6)
     ) {
         let mut run = Run::at(Level(2));

@@ -120,7 +120,7 @@ impl Run {
 }
 
 #[test]
-fn an_index_follows_the_rows_and_is_scanned_by_its_values() {
+fn index_tracks_rows_and_supports_scans() {
     let mut run = Run::at(Level(2));
     let change = run.prepared((1, 1, &[]), &[index("owner", "/owner", false)]);
     assert_eq!(run.step(change, Step::Switch), "done");
@@ -148,7 +148,7 @@ fn an_index_follows_the_rows_and_is_scanned_by_its_values() {
 }
 
 #[test]
-fn a_command_finds_what_it_has_written_itself() {
+fn index_scan_sees_own_writes() {
     let mut run = Run::at(Level(2));
     let change = run.prepared((1, 1, &[]), &[index("owner", "/owner", false)]);
     run.step(change, Step::Switch);
@@ -170,7 +170,7 @@ fn a_command_finds_what_it_has_written_itself() {
 }
 
 #[test]
-fn a_unique_index_refuses_a_command_that_leaves_two_alike() {
+fn unique_index_refuses_duplicates() {
     let mut run = Run::at(Level(2));
     let change = run.prepared((1, 1, &[]), &[index("mail", "/mail", true)]);
     run.step(change, Step::Switch);
@@ -194,7 +194,7 @@ fn a_unique_index_refuses_a_command_that_leaves_two_alike() {
 }
 
 #[test]
-fn a_version_to_come_waits_until_its_index_has_all_rows() {
+fn switch_waits_for_index_backfill() {
     let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     for row in 0..5 {
@@ -233,7 +233,7 @@ fn a_version_to_come_waits_until_its_index_has_all_rows() {
 }
 
 #[test]
-fn refusals_for_the_sake_of_a_new_unique_index_take_the_version_back() {
+fn unique_violations_trigger_automatic_revert() {
     let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     run.outcome("put", r#"a {"mail":1}"#);
@@ -262,7 +262,7 @@ fn refusals_for_the_sake_of_a_new_unique_index_take_the_version_back() {
 }
 
 #[test]
-fn one_command_that_writes_many_rows_alike_is_counted_row_by_row() {
+fn duplicates_are_counted_per_row() {
     let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     let change = run.prepared((2, 1, &[]), &[index("mail", "/mail", true)]);
@@ -286,7 +286,7 @@ fn one_command_that_writes_many_rows_alike_is_counted_row_by_row() {
 }
 
 #[test]
-fn what_is_purged_in_part_and_installed_again_is_indexed_anew() {
+fn reinstall_after_partial_purge_rebuilds_indexes() {
     let mut run = Run::at(Level(2));
     let indexes = [index("mail", "/mail", true)];
     let change = run.prepared((1, 1, &[]), &indexes);
@@ -306,7 +306,7 @@ fn what_is_purged_in_part_and_installed_again_is_indexed_anew() {
 }
 
 #[test]
-fn a_batch_that_is_not_the_next_one_does_nothing() {
+fn out_of_sequence_backfill_is_rejected() {
     let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     run.put_rows(3, b"{}");
@@ -327,7 +327,7 @@ fn a_batch_that_is_not_the_next_one_does_nothing() {
 }
 
 #[test]
-fn an_index_over_another_shape_is_filled_before_and_the_one_before_is_kept_until_the_end() {
+fn shape_change_maintains_old_and_new_index() {
     let mut run = Run::at(Level(2));
     let change = run.prepared((1, 1, &[]), &[index("owner", "/owner", false)]);
     run.step(change, Step::Switch);
@@ -356,7 +356,7 @@ fn an_index_over_another_shape_is_filled_before_and_the_one_before_is_kept_until
 }
 
 #[test]
-fn a_cluster_of_the_last_release_takes_no_indexes() {
+fn indexes_require_level_2() {
     let mut run = Run::new();
     let refused = run.plan_indexed((1, 1, &[]), &[index("owner", "/owner", false)]);
     assert!(
@@ -372,7 +372,7 @@ fn a_cluster_of_the_last_release_takes_no_indexes() {
 }
 
 #[test]
-fn what_is_declared_wrong_is_refused_with_what_it_is() {
+fn invalid_index_declarations_are_rejected() {
     let check =
         |indexes: &[TableIndex]| crate::indexes::check(indexes, &Run::manifest(1, 1, &[])).map_err(|error| error.0);
     let good = index("owner", "/owner", false);
@@ -411,7 +411,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn an_index_is_what_the_rows_say_whatever_was_done(
+    fn index_matches_rows_after_random_operations(
         steps in proptest::collection::vec((0_u8..6, 0_u8..5, 0_u8..4), 1..60),
         planned_at in 0_usize..60,
     ) {

@@ -115,7 +115,7 @@ pub(super) fn keyed(topic: &str, sequenced: Option<Sequenced>, records: &[&str])
 }
 
 #[test]
-fn a_retry_gets_its_first_offset_and_a_gap_is_refused() {
+fn producer_retries_deduplicate_and_gaps_fail() {
     let mut run = Run::with_topic(&[]);
     let (id, gap) = (
         run.operate(Operation::NewProducer).unwrap(),
@@ -143,7 +143,7 @@ fn a_retry_gets_its_first_offset_and_a_gap_is_refused() {
 }
 
 #[test]
-fn each_command_runs_once_and_leaves_its_reply() {
+fn command_records_run_once_and_emit_replies() {
     let mut run = Run::closed();
     let sequenced = Some(Sequenced {
         producer: 9,
@@ -207,7 +207,7 @@ fn replies_of_one_entry_are_bounded() {
 }
 
 #[test]
-fn compaction_keeps_the_newest_of_each_key_and_tombstones_for_their_time() {
+fn compaction_retains_latest_values_and_recent_tombstones() {
     let mut run = Run::with_topic(&[
         ("cleanup.policy", "compact"),
         ("min.compaction.lag.ms", "100"),
@@ -247,7 +247,7 @@ fn compaction_keeps_the_newest_of_each_key_and_tombstones_for_their_time() {
 }
 
 #[test]
-fn a_compacted_topic_may_have_retention_too() {
+fn compacted_topic_supports_retention() {
     let mut run = Run::with_topic(&[
         ("cleanup.policy", "compact, delete"),
         ("retention.bytes", "4"),
@@ -312,7 +312,7 @@ fn compacted_retention_counts_from_the_later_time() {
 }
 
 #[test]
-fn topics_that_cannot_be_are_refused() {
+fn invalid_topics_are_rejected() {
     let mut run = Run::with_topic(&[]);
     run.switched(1, 1, &[]);
     for name in ["t", "notes.log", "notes.log.v1", "audit"] {
@@ -351,7 +351,7 @@ fn topics_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn a_topic_that_is_created_again_takes_a_producer_that_begins_anew_or_counts_on() {
+fn recreated_topic_accepts_reset_or_continued_sequence() {
     let mut run = Run::with_topic(&[]);
     let id = run.operate(Operation::NewProducer).unwrap();
     for firsts in [[0, 2], [0, 2], [4, 6]] {

@@ -78,7 +78,7 @@ fn commit(by: Option<Identity>, topic: &str, partitions: u32) -> GroupStep {
 }
 
 #[test]
-fn a_rebalance_waits_for_all_and_fences_the_generation_before() {
+fn rebalance_waits_for_members_and_fences_generation() {
     let mut run = Run::stable();
     run.clean_after(GROUP_IDLE_MS_MAX);
     assert_eq!(
@@ -109,7 +109,7 @@ fn a_rebalance_waits_for_all_and_fences_the_generation_before() {
 }
 
 #[test]
-fn a_static_member_comes_back_without_a_rebalance() {
+fn static_member_rejoins_without_rebalance() {
     let mut run = Run::stable();
     assert_eq!(run.in_group(join("b2", Some("box"), &["range"])), Ok(1));
     assert_eq!(run.group(), "Stable 1 a:0 b2:1");
@@ -120,7 +120,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
 }
 
 #[test]
-fn offsets_expire_with_their_group_and_consumers_from_before_it_do_not() {
+fn group_offsets_expire_but_earlier_consumers_remain() {
     let mut run = Run::closed();
     run.create("t", 2, &[]);
     let step = commit(None, "t", 2);
@@ -184,7 +184,7 @@ fn groups_are_bounded() {
 }
 
 #[test]
-fn metadata_has_a_bound_of_its_own_and_keeps_no_member_out() {
+fn offset_metadata_has_separate_limit() {
     let mut run = Run::with_topic(&[]);
     let with = |bytes| {
         let (topic, metadata) = ("t".into(), "x".repeat(bytes));

@@ -78,7 +78,7 @@ impl Run {
 }
 
 #[test]
-fn a_table_that_a_version_drops_comes_back_with_its_rows() {
+fn redeclared_table_regains_its_rows() {
     for level in LEVELS {
         let mut run = Run::at(level);
         run.finalize_tables(1, &[("totals", 1)]);
@@ -101,7 +101,7 @@ fn a_table_that_a_version_drops_comes_back_with_its_rows() {
 }
 
 #[test]
-fn what_a_version_wrote_before_it_was_taken_back_is_there_when_it_comes_again() {
+fn reverted_table_regains_rows_on_next_upgrade() {
     for (level, found) in LEVELS.into_iter().zip([None, Some(&b"7"[..])]) {
         let mut run = Run::at(level);
         run.finalize_tables(1, &[]);
@@ -114,7 +114,7 @@ fn what_a_version_wrote_before_it_was_taken_back_is_there_when_it_comes_again() 
 }
 
 #[test]
-fn a_revert_brings_the_dropped_table_back_and_keeps_nothing_under_its_name() {
+fn revert_restores_dropped_table() {
     let mut run = Run::at(Level(2));
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
@@ -130,7 +130,7 @@ fn a_revert_brings_the_dropped_table_back_and_keeps_nothing_under_its_name() {
 }
 
 #[test]
-fn kept_rows_in_an_old_shape_are_read_by_a_version_that_converts_them_or_it_is_refused() {
+fn retained_rows_require_a_converter() {
     let mut run = Run::at(Level(2));
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
@@ -151,7 +151,7 @@ fn kept_rows_in_an_old_shape_are_read_by_a_version_that_converts_them_or_it_is_r
 }
 
 #[test]
-fn a_kept_table_is_purged_by_name_and_only_then_begins_empty() {
+fn purged_table_is_empty_when_redeclared() {
     let mut run = Run::at(Level(2));
     let refused = |decision| match decision {
         Decision::Refused { code, reason } => (code, reason),
@@ -178,7 +178,7 @@ fn a_kept_table_is_purged_by_name_and_only_then_begins_empty() {
 }
 
 #[test]
-fn a_large_kept_table_is_purged_in_pieces() {
+fn large_table_is_purged_in_batches() {
     let mut run = Run::at(Level(2));
     run.finalize_tables(1, &[("totals", 1)]);
     let id = run.machine.catalog().applications["notes"].tables["totals"];
@@ -229,7 +229,7 @@ impl Run {
 }
 
 #[test]
-fn every_table_that_had_a_name_at_level_1_is_found_when_the_level_is_raised() {
+fn level_raise_recovers_all_same_named_tables() {
     let mut run = Run::at(Level(1));
     run.finalize_tables(1, &[("totals", 2)]);
     run.write_total();
@@ -259,7 +259,7 @@ fn every_table_that_had_a_name_at_level_1_is_found_when_the_level_is_raised() {
 }
 
 #[test]
-fn tables_that_were_dropped_at_level_1_are_found_when_the_level_is_raised() {
+fn level_raise_recovers_dropped_tables() {
     let mut run = Run::at(Level(1));
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
@@ -270,7 +270,7 @@ fn tables_that_were_dropped_at_level_1_are_found_when_the_level_is_raised() {
 }
 
 #[test]
-fn a_removed_application_that_is_purged_leaves_no_kept_table() {
+fn application_purge_deletes_retained_tables() {
     let mut run = Run::at(Level(2));
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
@@ -282,7 +282,7 @@ fn a_removed_application_that_is_purged_leaves_no_kept_table() {
 }
 
 #[test]
-fn it_is_known_when_a_table_was_written_last() {
+fn last_write_hour_is_tracked() {
     let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     let without = PlanApplication {

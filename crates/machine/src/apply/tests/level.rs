@@ -34,7 +34,7 @@ pub(super) fn enable(run: &mut Run, feature: Feature) {
 }
 
 #[test]
-fn a_level_comes_once_every_member_knows_it_and_is_kept_for_the_record() {
+fn level_raise_requires_all_members() {
     let mut run = Run::at(Level(1));
     run.knows(12, "b", 1);
     assert_eq!(run.blockers([]), None, "nobody knows a higher one");
@@ -56,7 +56,7 @@ fn a_level_comes_once_every_member_knows_it_and_is_kept_for_the_record() {
 }
 
 #[test]
-fn a_member_that_holds_the_level_looks_to_every_release_like_one_that_does_not_know_more() {
+fn held_level_is_reported_as_unsupported() {
     let mut run = Run::at(Level(1));
     for (nonce, name) in [(11, "a"), (12, "b")] {
         run.knows(nonce, name, 2);
@@ -87,7 +87,7 @@ fn a_member_that_holds_the_level_looks_to_every_release_like_one_that_does_not_k
 }
 
 #[test]
-fn a_level_comes_without_members_that_are_gone_as_long_as_a_majority_is_left() {
+fn level_raise_can_exclude_a_minority() {
     let mut run = Run::at(Level(1));
     for (nonce, name, level) in [(11, "a", 2), (12, "b", 2), (13, "c", 1)] {
         run.knows(nonce, name, level);
@@ -115,7 +115,7 @@ fn a_level_comes_without_members_that_are_gone_as_long_as_a_majority_is_left() {
 }
 
 #[test]
-fn from_level_2_on_nodes_may_have_other_words_for_the_same_failure() {
+fn digest_ignores_failure_messages_from_level_2() {
     for (level, alike) in [(Level(1), false), (Level(2), true)] {
         let digests = [
             |_: &mut dyn Context| {
@@ -143,7 +143,7 @@ fn from_level_2_on_nodes_may_have_other_words_for_the_same_failure() {
 }
 
 #[test]
-fn a_binary_that_does_not_know_the_level_cannot_join() {
+fn outdated_binary_cannot_join() {
     for (level, joins) in [(Level(1), true), (Level(2), false)] {
         let mut run = Run::at(level);
         let decision = run.control(Body::RegisterNode(register(12, "b")));

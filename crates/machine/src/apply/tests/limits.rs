@@ -91,7 +91,7 @@ fn keys_documents_and_events_are_bounded() {
 
 /// The real store panics on a 64 KiB key, which would crash every replica at the same entry.
 #[test]
-fn a_key_that_no_row_can_have_never_reaches_the_store() {
+fn oversized_key_never_reaches_store() {
     struct Strict(Rows);
     fn strict(key: &[u8]) {
         assert!(
@@ -182,7 +182,7 @@ fn a_key_that_no_row_can_have_never_reaches_the_store() {
 }
 
 #[test]
-fn all_effects_of_one_command_are_bounded() {
+fn total_effects_are_bounded() {
     let mut run = installed();
     // Sixteen writes of 1 MiB each, including the keys.
     const KEY: usize = 8;
@@ -205,7 +205,7 @@ fn all_effects_of_one_command_are_bounded() {
 }
 
 #[test]
-fn a_scan_of_the_most_rows_says_whether_there_are_more() {
+fn maximum_scan_reports_more_rows() {
     let mut run = installed();
     run.lay(SCAN_ROWS_MAX, 1);
     for asked in [SCAN_ROWS_MAX, SCAN_ROWS_MAX + 1, usize::MAX] {
@@ -228,7 +228,7 @@ fn a_scan_of_the_most_rows_says_whether_there_are_more() {
 }
 
 #[test]
-fn a_scan_is_bounded_in_bytes_in_whatever_shape_they_are_given() {
+fn scan_byte_limit_applies_to_both_shapes() {
     let mut run = installed();
     let each = SCAN_BYTES_MAX / 8 - 8;
     run.lay(8, each);
@@ -256,7 +256,7 @@ fn a_scan_is_bounded_in_bytes_in_whatever_shape_they_are_given() {
 }
 
 #[test]
-fn a_converted_document_is_bounded() {
+fn converted_document_size_is_bounded() {
     for (bytes, outcome) in [(DOCUMENT_BYTES_MAX, true), (DOCUMENT_BYTES_MAX + 1, false)] {
         let mut run = installed();
         run.lay(1, 1);
@@ -286,7 +286,7 @@ fn code_of(decision: Decision) -> &'static str {
 }
 
 #[test]
-fn what_a_manifest_names_is_bounded() {
+fn manifest_item_counts_are_bounded() {
     for (count, code) in [(MANIFEST_ITEMS_MAX, ""), (MANIFEST_ITEMS_MAX + 1, "manifest_invalid")] {
         let names = || (0..count).map(|nth| format!("n{nth}"));
         let widen: [&dyn Fn(&mut Manifest); 4] = [
@@ -318,7 +318,7 @@ fn what_a_manifest_names_is_bounded() {
 }
 
 #[test]
-fn the_applications_of_a_cluster_are_bounded() {
+fn application_count_is_bounded() {
     let mut run = Run::new();
     let mut plan = |nth: usize| {
         let mut manifest = Run::manifest(1, 1, &[]);
@@ -333,7 +333,7 @@ fn the_applications_of_a_cluster_are_bounded() {
 }
 
 #[test]
-fn the_nodes_of_a_cluster_and_what_they_tell_are_bounded() {
+fn node_count_and_address_length_are_bounded() {
     let mut run = Run::new();
     let tell = |nth: usize, bytes: usize| RegisterNode {
         http_address: "x".repeat(bytes),
@@ -362,7 +362,7 @@ fn the_nodes_of_a_cluster_and_what_they_tell_are_bounded() {
 }
 
 #[test]
-fn of_finished_changes_the_oldest_are_forgotten() {
+fn oldest_finished_changes_are_evicted() {
     let mut run = Run::new();
     let first = run.planned(1, 1, &[]);
     assert_eq!(run.step(first, Step::Abort), "done");

@@ -43,7 +43,7 @@ impl Run {
 }
 
 #[test]
-fn a_member_takes_the_place_of_another_whose_id_is_never_used_again() {
+fn replaced_member_id_is_never_reused() {
     let mut run = Run::of_four();
     let change = run.plan_members([1, 2, 4]).expect("planned");
     let blockers = change::report(run.machine.catalog(), change, TimeMs(0)).blockers;
@@ -75,7 +75,7 @@ fn a_member_takes_the_place_of_another_whose_id_is_never_used_again() {
 }
 
 #[test]
-fn what_cannot_be_or_is_so_already_is_refused_and_a_plan_can_be_given_up() {
+fn membership_plans_are_validated_and_abortable() {
     let mut run = Run::of_four();
     assert_eq!(run.plan_members([]), Err("members_invalid"));
     assert_eq!(run.plan_members([1, 2, 3]), Err("members_invalid"));
@@ -98,7 +98,7 @@ fn what_cannot_be_or_is_so_already_is_refused_and_a_plan_can_be_given_up() {
 }
 
 #[test]
-fn a_voter_that_is_demoted_stays_and_a_learner_that_is_dropped_goes() {
+fn demoted_voter_stays_and_dropped_learner_leaves() {
     let mut run = Run::of_four();
     let beside = |demoted: &[u64], dropped: &[u64], way| Beside {
         demoted: demoted.iter().copied().map(NodeId).collect(),
@@ -162,7 +162,7 @@ fn a_voter_that_is_demoted_stays_and_a_learner_that_is_dropped_goes() {
 }
 
 #[test]
-fn what_is_said_of_a_member_is_kept_as_long_as_it_is_one() {
+fn member_attributes_last_until_removal() {
     let mut run = Run::of_four();
     let note = |run: &mut Run, node, what| {
         let node = NodeId(node);
@@ -199,7 +199,7 @@ fn what_is_said_of_a_member_is_kept_as_long_as_it_is_one() {
 }
 
 #[test]
-fn a_recovery_forgets_the_dead_and_begins_an_epoch() {
+fn recovery_removes_dead_members_and_starts_epoch() {
     let mut run = Run::of_four();
     let change = run.plan_members([1, 2, 4]).expect("planned");
     run.voters([1], [4]);
@@ -222,7 +222,7 @@ fn a_recovery_forgets_the_dead_and_begins_an_epoch() {
 }
 
 #[test]
-fn a_member_may_vote_before_its_node_exists() {
+fn voter_can_be_added_before_it_exists() {
     let mut run = Run::of_four();
     let plan = |run: &mut Run, name: &str, way| {
         let newcomer = Newcomer {
@@ -288,7 +288,7 @@ fn a_member_may_vote_before_its_node_exists() {
 }
 
 #[test]
-fn a_node_without_a_name_of_its_own_takes_nobodys_place() {
+fn unnamed_node_replaces_no_member() {
     let mut run = Run::of_four();
     run.joins(15, UNNAMED);
     run.voters([1, 2, 3], [4, 5]);

@@ -81,7 +81,7 @@ pub(super) fn import(run: &mut Run, rows: &[(&str, Option<&str>)]) {
 }
 
 #[test]
-fn rows_come_once_whoever_brings_them() {
+fn batches_are_imported_exactly_once() {
     let mut run = Run::with_notes(&[("a", "here"), ("b", "same")]);
     let change = run.migrating(plan(1, false));
     let rows = [("a", Some("there")), ("b", Some("same")), ("c", Some("new"))];
@@ -102,7 +102,7 @@ fn rows_come_once_whoever_brings_them() {
 }
 
 #[test]
-fn an_application_that_comes_as_a_whole_takes_no_commands_until_it_is_here() {
+fn whole_application_import_blocks_commands() {
     let mut run = Run::with_notes(&[]);
     let whole = PlanMigration {
         whole: true,
@@ -123,7 +123,7 @@ fn an_application_that_comes_as_a_whole_takes_no_commands_until_it_is_here() {
 }
 
 #[test]
-fn a_row_that_cannot_be_taken_holds_up_the_next_until_it_is_left_out() {
+fn failed_row_blocks_import_until_skipped() {
     let mut run = Run::with_notes(&[]);
     let change = run.migrating(plan(1, true));
     let rows = [("a", Some("one")), ("", Some("no key")), ("b", Some("two"))];
@@ -158,7 +158,7 @@ fn a_row_that_cannot_be_taken_holds_up_the_next_until_it_is_left_out() {
 }
 
 #[test]
-fn what_cannot_come_is_refused() {
+fn invalid_migration_plans_are_rejected() {
     let mut run = Run::with_notes(&[]);
     let code = |run: &mut Run, change: &dyn Fn(&mut PlanMigration)| {
         let mut plan = plan(1, true);
@@ -195,7 +195,7 @@ fn what_cannot_come_is_refused() {
 }
 
 #[test]
-fn the_application_takes_rows_by_its_own_command_where_its_rules_count() {
+fn rows_can_be_imported_through_a_command() {
     let mut run = Run::with_notes(&[]);
     let mut by_command = plan(1, false);
     by_command.tables[0].to = "elsewhere".into();

@@ -178,7 +178,7 @@ fn documents(rows: &[(&str, &str)]) -> Documents {
 }
 
 #[test]
-fn a_table_is_split_while_it_is_written_and_becomes_one_again_with_all_that_was_written_since() {
+fn split_and_revert_preserve_concurrent_writes() {
     let mut run = Run::with_notes(&[
         ("a", r#"{"owner":"Ada","color":"red"}"#),
         ("b", r#"{"owner":"Bob"}"#),
@@ -261,7 +261,7 @@ fn a_table_is_split_while_it_is_written_and_becomes_one_again_with_all_that_was_
 }
 
 #[test]
-fn rows_that_cannot_be_moved_are_named_and_mended_or_left_out() {
+fn unmovable_rows_block_until_fixed_or_approved() {
     let mut run = Run::with_notes(&[
         ("a", r#"{"owner":"Ada"}"#),
         ("b", r#"{"owner":"Bob","color":7}"#),
@@ -284,7 +284,7 @@ fn rows_that_cannot_be_moved_are_named_and_mended_or_left_out() {
 }
 
 #[test]
-fn a_version_writes_nothing_that_could_not_go_back() {
+fn writes_that_cannot_move_back_fail() {
     let mut run = Run::with_notes(&[("a", r#"{"owner":"Ada"}"#)]);
     let change = run.plan_moves(&["notes"], by_owner(), false);
     while run.move_rows(100) {}
@@ -312,7 +312,7 @@ fn a_version_writes_nothing_that_could_not_go_back() {
 }
 
 #[test]
-fn what_moves_for_good_at_once_needs_no_way_back() {
+fn finalized_move_needs_no_reverse_program() {
     let mut run = Run::with_notes(&[("a", r#"{"owner":"Ada","color":1}"#)]);
     let mut moves = split();
     moves.remove(0);
@@ -334,7 +334,7 @@ fn what_moves_for_good_at_once_needs_no_way_back() {
 }
 
 #[test]
-fn moves_that_would_lose_or_mix_up_rows_are_refused() {
+fn lossy_or_conflicting_moves_are_rejected() {
     let mut run = Run::with_notes(&[]);
     let whole = |from: &str, to: &str| TableMove {
         from: from.into(),
@@ -407,7 +407,7 @@ fn moves_that_would_lose_or_mix_up_rows_are_refused() {
 }
 
 #[test]
-fn rows_move_into_another_shape_and_back() {
+fn moves_convert_shapes_in_both_directions() {
     let mut run = Run::with_notes(&[("a", r#"{"owner":"Ada","color":"red"}"#)]);
     let renamed = |version: u32, converts: &[Shape], fields: &[&str]| {
         let mut one = TableMove {
@@ -462,7 +462,7 @@ fn rows_move_into_another_shape_and_back() {
 }
 
 #[test]
-fn what_came_of_a_row_goes_when_that_cannot_be_moved_any_more() {
+fn stale_result_of_unmovable_row_is_deleted() {
     let mut run = Run::with_notes(&[("a", r#"{"owner":"Ada"}"#), ("b", r#"{"owner":"Bob"}"#)]);
     let change = run.plan_moves(&["notes"], by_owner(), false);
     while run.move_rows(100) {}
@@ -476,7 +476,7 @@ fn what_came_of_a_row_goes_when_that_cannot_be_moved_any_more() {
 }
 
 #[test]
-fn rows_move_to_no_name_that_has_others_and_from_no_version_that_is_removed() {
+fn move_rejects_occupied_target_and_removed_source() {
     let mut run = Run::with_notes(&[("a", r#"{"owner":"Ada"}"#)]);
     let renamed = |from: &str, to: &str, version: u32| {
         let one = TableMove {
@@ -524,7 +524,7 @@ fn rows_move_to_no_name_that_has_others_and_from_no_version_that_is_removed() {
 }
 
 #[test]
-fn whoever_follows_a_table_that_moves_begins_again() {
+fn moving_a_table_restarts_its_feed() {
     let mut run = Run::with_notes(&[("a", r#"{"owner":"Ada","color":"red"}"#)]);
     assert!(matches!(run.switch_feed("notes", true), Decision::Done { .. }));
     let since = |run: &Run| run.machine.catalog().feed("notes", "notes").map(|feed| feed.since);
@@ -543,7 +543,7 @@ fn whoever_follows_a_table_that_moves_begins_again() {
 }
 
 #[test]
-fn rows_expire_wherever_they_have_moved() {
+fn moved_rows_retain_expiry() {
     let mut run = Run::with_notes(&[]);
     run.notes.act = Some(|context| {
         for (key, at) in [(b"a", b"800000"), (b"b", b"900000"), (b"c", b"990000")] {
@@ -587,7 +587,7 @@ proptest! {
     /// When rows are rekeyed and some collide, every collision is counted, and each target key ends up with one of its
     /// candidates.
     #[test]
-    fn rows_that_want_one_place_are_counted_whatever_is_written_when(
+    fn key_collisions_are_counted_under_concurrent_writes(
         first in proptest::collection::vec(deed(), 0..12),
         then in proptest::collection::vec(deed(), 0..24),
     ) {

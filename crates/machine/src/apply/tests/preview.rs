@@ -33,7 +33,7 @@ const ON_TRAP: Safeguards = Safeguards {
 };
 
 #[test]
-fn a_plan_is_refused_for_the_first_thing_that_its_preview_refuses() {
+fn plan_rejection_matches_first_failed_check() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let mut unnamed = Run::manifest(2, 1, &[]);
@@ -105,7 +105,7 @@ fn a_plan_is_refused_for_the_first_thing_that_its_preview_refuses() {
 }
 
 #[test]
-fn a_module_that_is_still_to_be_sent_is_pending() {
+fn missing_module_is_pending() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let code = Code::Wasm {
@@ -121,7 +121,7 @@ fn a_module_that_is_still_to_be_sent_is_pending() {
 }
 
 #[test]
-fn what_a_version_no_longer_gives_and_a_way_back_given_up_are_warned_of() {
+fn preview_warns_of_removals_and_finalization() {
     let mut run = Run::new();
     let mut first = Run::manifest(1, 1, &[]);
     first.queries = vec!["all".into(), "some".into()];
@@ -146,7 +146,7 @@ fn what_a_version_no_longer_gives_and_a_way_back_given_up_are_warned_of() {
 }
 
 #[test]
-fn the_steps_say_what_happens_and_what_would_undo_it() {
+fn preview_lists_steps_and_revert_conditions() {
     let mut run = Run::new();
     let names = |preview: &Preview| -> Vec<&'static str> { preview.steps.iter().map(|step| step.name).collect() };
     let install = ahead(&run, &plan_of(Run::manifest(1, 1, &[]), false), Safeguards::default());
@@ -198,7 +198,7 @@ fn the_steps_say_what_happens_and_what_would_undo_it() {
 }
 
 #[test]
-fn what_breaks_clients_takes_a_reason_which_is_warned_of_and_kept() {
+fn breaking_change_requires_recorded_reason() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let mut dropping = Run::manifest(2, 1, &[]);

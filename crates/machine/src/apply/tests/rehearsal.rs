@@ -191,7 +191,7 @@ fn found(commands: u64, differed: u64, digest: u128) -> Findings {
 }
 
 #[test]
-fn a_command_is_tried_from_the_same_state_and_nothing_of_it_is_kept() {
+fn trial_uses_same_state_and_has_no_effects() {
     let (mut stage, change) = Theatre::set();
     stage.command("put", "a one");
     assert!(stage.understudy.seen.is_empty(), "no window is open");
@@ -225,7 +225,7 @@ fn a_command_is_tried_from_the_same_state_and_nothing_of_it_is_kept() {
 }
 
 #[test]
-fn what_only_the_new_version_does_badly_is_seen_and_hurts_nobody() {
+fn new_version_failures_do_not_affect_commands() {
     let (mut stage, change) = Theatre::set();
     stage.open(change, Index(0)).unwrap();
     assert_eq!(stage.command("put", "a boom"), Outcome::Applied(Bytes::new()));
@@ -257,7 +257,7 @@ fn what_only_the_new_version_does_badly_is_seen_and_hurts_nobody() {
 }
 
 #[test]
-fn a_panic_ends_the_trial_and_not_the_command() {
+fn panic_ends_only_the_trial() {
     let (mut stage, change) = Theatre::set();
     stage.open(change, Index(0)).unwrap();
     stage.understudy.notes.act = Some(|_| std::panic::resume_unwind(Box::new("a bug")));
@@ -267,7 +267,7 @@ fn a_panic_ends_the_trial_and_not_the_command() {
 }
 
 #[test]
-fn what_is_lost_on_the_way_back_is_seen() {
+fn lossy_round_trip_is_reported() {
     let (mut stage, change) = Theatre::set();
     stage.open(change, Index(0)).unwrap();
     stage.understudy.converter.grown_bytes = Some(3);
@@ -279,7 +279,7 @@ fn what_is_lost_on_the_way_back_is_seen() {
 }
 
 #[test]
-fn what_the_new_version_cannot_read_again_after_the_way_back_is_its_failure() {
+fn unreadable_round_trip_is_reported() {
     let (mut stage, change) = Theatre::set();
     assert_eq!(stage.run.step(change, Step::Abort), "done");
     let safeguards = Safeguards {
@@ -303,7 +303,7 @@ fn what_the_new_version_cannot_read_again_after_the_way_back_is_its_failure() {
 }
 
 #[test]
-fn tables_that_only_the_new_version_has_are_empty_and_left_out() {
+fn new_tables_start_empty_and_are_not_compared() {
     let (mut stage, _) = Theatre::set();
     let change = stage.run.machine.catalog().running_change("notes").unwrap().0;
     assert_eq!(stage.run.step(change, Step::Abort), "done");
@@ -343,7 +343,7 @@ fn tables_that_only_the_new_version_has_are_empty_and_left_out() {
 }
 
 #[test]
-fn a_change_switches_once_its_rehearsal_has_seen_enough() {
+fn switch_waits_for_enough_rehearsed_commands() {
     let (mut stage, change) = Theatre::set();
     assert!(
         stage.waits_for(change).contains("0 of 3 commands"),
@@ -395,7 +395,7 @@ fn a_change_switches_once_its_rehearsal_has_seen_enough() {
 }
 
 #[test]
-fn differences_wait_for_a_person_and_two_minds_for_another_version() {
+fn differences_need_approval_and_nondeterminism_blocks() {
     let (mut stage, change) = Theatre::set();
     let first = stage.open(change, Index(0)).unwrap();
     stage.open(change, first).unwrap();
@@ -444,7 +444,7 @@ fn differences_wait_for_a_person_and_two_minds_for_another_version() {
 }
 
 #[test]
-fn a_node_that_falls_silent_is_not_asked_again_as_long_as_there_are_others() {
+fn unresponsive_node_is_replaced_in_rehearsal() {
     let (mut stage, change) = Theatre::set();
     let (index, voters) = (stage.run.machine.applied().next(), [NodeId(1), NodeId(2), NodeId(3)]);
     stage
@@ -482,7 +482,7 @@ fn a_node_that_falls_silent_is_not_asked_again_as_long_as_there_are_others() {
 }
 
 #[test]
-fn what_no_rehearsal_can_be_is_refused_and_so_are_findings_that_no_node_would_send() {
+fn invalid_rehearsal_plans_and_findings_are_rejected() {
     let refused = |change: fn(&mut RehearsalPlan)| {
         let mut run = Run::new();
         run.switched(1, 1, &[]);

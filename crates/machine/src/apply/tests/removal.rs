@@ -30,7 +30,7 @@ fn code(decision: Decision) -> &'static str {
 }
 
 #[test]
-fn a_removed_application_answers_nothing_and_comes_back_with_its_data() {
+fn removed_application_retains_data_for_reinstall() {
     let mut run = Run::new();
     assert_eq!(code(run.remove("notes", "")), "unknown_application");
     run.switched(1, 1, &[]);
@@ -69,7 +69,7 @@ fn a_removed_application_answers_nothing_and_comes_back_with_its_data() {
 }
 
 #[test]
-fn one_whose_change_is_under_way_is_not_removed() {
+fn running_change_blocks_removal() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let change = run.planned(2, 2, &[1]);
@@ -83,7 +83,7 @@ fn one_whose_change_is_under_way_is_not_removed() {
 }
 
 #[test]
-fn what_is_purged_goes_a_bounded_piece_at_a_time_and_leaves_the_digest_of_an_empty_state() {
+fn purge_runs_in_batches_and_resets_digest() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let empty = run.machine.digest().rows;
@@ -115,7 +115,7 @@ fn what_is_purged_goes_a_bounded_piece_at_a_time_and_leaves_the_digest_of_an_emp
 }
 
 #[test]
-fn a_table_that_only_a_version_had_that_was_taken_back_is_purged_too() {
+fn purge_deletes_tables_of_reverted_versions() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let mut manifest = Run::manifest(2, 1, &[]);

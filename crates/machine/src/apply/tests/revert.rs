@@ -98,7 +98,7 @@ impl Run {
 }
 
 #[test]
-fn the_old_version_answers_the_very_command_on_which_the_new_one_traps() {
+fn trap_reverts_and_old_version_runs_command() {
     let mut run = Run::new();
     let change = run.guarded(ON_TRAP);
     let events = run.rows.events.len();
@@ -126,7 +126,7 @@ fn the_old_version_answers_the_very_command_on_which_the_new_one_traps() {
 }
 
 #[test]
-fn from_the_first_command_on_a_whole_entry_is_the_old_versions() {
+fn trap_on_first_command_reverts_whole_entry() {
     let mut run = Run::new();
     let change = run.guarded(ON_TRAP);
     assert_eq!(run.puts(&["a boom", "a two"]), ["one", "boom"]);
@@ -138,7 +138,7 @@ fn from_the_first_command_on_a_whole_entry_is_the_old_versions() {
 }
 
 #[test]
-fn what_cannot_be_written_for_the_way_back_counts_as_a_trap() {
+fn unrevertible_write_counts_as_trap() {
     let mut run = Run::new();
     let change = run.guarded(ON_TRAP);
     assert_eq!(run.outcome("put", "a bad"), "applied one");
@@ -147,7 +147,7 @@ fn what_cannot_be_written_for_the_way_back_counts_as_a_trap() {
 }
 
 #[test]
-fn rows_that_the_new_version_cannot_read_take_it_back_and_are_read_as_before() {
+fn unreadable_row_triggers_revert() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -168,7 +168,7 @@ fn rows_that_the_new_version_cannot_read_take_it_back_and_are_read_as_before() {
 /// If the old version can convert the new shape, it does so itself after a revert. Writes must therefore be checked
 /// with its code.
 #[test]
-fn a_write_is_tried_with_the_code_that_reads_it_on_the_way_back() {
+fn revertibility_check_uses_post_revert_converter() {
     let mut run = Run::new();
     run.switched(1, 1, &[2]);
     let change = run.switched(2, 2, &[1]);
@@ -179,7 +179,7 @@ fn a_write_is_tried_with_the_code_that_reads_it_on_the_way_back() {
 }
 
 #[test]
-fn a_command_on_which_both_versions_trap_is_an_error_and_nothing_goes_back() {
+fn trap_in_both_versions_does_not_revert() {
     let mut run = Run::new();
     let change = run.guarded(ON_TRAP);
     let rows = run.rows.rows.clone();
@@ -190,7 +190,7 @@ fn a_command_on_which_both_versions_trap_is_an_error_and_nothing_goes_back() {
 }
 
 #[test]
-fn a_refusal_goes_nowhere_and_neither_does_a_command_that_only_the_new_version_has() {
+fn refusals_and_new_commands_do_not_revert() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -224,7 +224,7 @@ fn a_refusal_goes_nowhere_and_neither_does_a_command_that_only_the_new_version_h
 
 /// Version 2 refuses `put KEY more`, which version 1 applies; both refuse `refuse`.
 #[test]
-fn with_one_refusal_too_many_the_old_version_answers_that_very_command() {
+fn exceeding_refusal_limit_reverts() {
     let mut run = Run::new();
     let change = run.guarded(after_refusals(2));
     let refusals = |run: &Run| run.machine.catalog().guarded[&change].refusals;
@@ -254,7 +254,7 @@ fn with_one_refusal_too_many_the_old_version_answers_that_very_command() {
 }
 
 #[test]
-fn refusals_are_counted_only_where_it_was_asked_for_and_only_so_many() {
+fn refusal_limit_is_optional_and_bounded() {
     let mut run = Run::new();
     let change = run.guarded(ON_TRAP);
     assert_eq!(run.outcome("put", "a more"), "refused no");
@@ -274,7 +274,7 @@ fn refusals_are_counted_only_where_it_was_asked_for_and_only_so_many() {
 }
 
 #[test]
-fn a_change_without_safeguards_stays_where_it_is() {
+fn change_without_safeguards_does_not_revert() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let change = run.switched(2, 2, &[1]);
@@ -283,7 +283,7 @@ fn a_change_without_safeguards_stays_where_it_is() {
 }
 
 #[test]
-fn a_repeat_after_going_back_is_answered_as_the_first_time() {
+fn retry_after_revert_returns_original_reply() {
     let mut run = Run::new();
     run.guarded(ON_TRAP);
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
@@ -301,7 +301,7 @@ fn a_repeat_after_going_back_is_answered_as_the_first_time() {
 }
 
 #[test]
-fn what_nobody_confirms_in_time_is_taken_back_before_the_next_entry() {
+fn unconfirmed_change_reverts_at_deadline() {
     let mut run = Run::new();
     let change = run.guarded(within(100));
     let switched = run.time;
@@ -321,7 +321,7 @@ fn what_nobody_confirms_in_time_is_taken_back_before_the_next_entry() {
 }
 
 #[test]
-fn any_entry_may_be_the_one_that_comes_too_late() {
+fn any_entry_after_deadline_triggers_revert() {
     for late in [Body::Tick, Body::OpenSession] {
         let mut run = Run::new();
         let change = run.guarded(within(100));
@@ -336,7 +336,7 @@ fn any_entry_may_be_the_one_that_comes_too_late() {
 }
 
 #[test]
-fn what_is_confirmed_or_finalized_stays() {
+fn confirm_or_finalize_cancels_deadline() {
     for (step, again) in [(Step::Confirm, "done"), (Step::Finalize, "step_refused")] {
         let mut run = Run::new();
         let change = run.guarded(within(100));
@@ -356,7 +356,7 @@ fn what_is_confirmed_or_finalized_stays() {
 }
 
 #[test]
-fn a_plan_that_contradicts_itself_is_refused() {
+fn contradictory_safeguards_are_rejected() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     for (finalize, safeguards) in [(true, ON_TRAP), (true, within(1)), (false, within(0))] {
@@ -379,7 +379,7 @@ fn a_plan_that_contradicts_itself_is_refused() {
 }
 
 #[test]
-fn a_machine_that_was_saved_meanwhile_goes_back_all_the_same() {
+fn automatic_revert_survives_restart() {
     let mut runs = [Run::new(), Run::new()];
     let change = runs.each_mut().map(|run| run.guarded(within(100)))[0];
     let [first, second] = &mut runs;
@@ -395,7 +395,7 @@ fn a_machine_that_was_saved_meanwhile_goes_back_all_the_same() {
 }
 
 #[test]
-fn nodes_that_went_back_have_another_digest_than_those_that_did_not() {
+fn automatic_revert_changes_digest() {
     let mut digests = [10, 1_000_000].map(|milliseconds| {
         let mut run = Run::new();
         run.guarded(within(milliseconds));
@@ -408,7 +408,7 @@ fn nodes_that_went_back_have_another_digest_than_those_that_did_not() {
 }
 
 #[test]
-fn a_catalog_without_safeguards_has_the_bytes_that_it_had_before_there_were_any() {
+fn catalog_encoding_is_unchanged_without_safeguards() {
     let mut run = Run::new();
     let bytes = run.machine.catalog().to_bytes();
     run.guarded(ON_TRAP);
@@ -420,7 +420,7 @@ fn a_catalog_without_safeguards_has_the_bytes_that_it_had_before_there_were_any(
 }
 
 #[test]
-fn why_a_change_was_taken_back_stays_with_it_where_its_plan_is_thorough() {
+fn thorough_plan_records_revert_cause() {
     let check = |safeguards: Safeguards, last: &str| {
         let told = [true, false].map(|thorough| {
             let mut run = Run::new();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_page_says_that_there_is_more_however_it_was_cut() {
+fn truncated_page_reports_more_rows() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let change = run.switched(2, 2, &[1]);

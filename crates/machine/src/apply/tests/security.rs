@@ -37,7 +37,7 @@ impl Run {
 }
 
 #[test]
-fn plaintext_goes_once_every_voter_can_do_without_and_comes_back() {
+fn tls_only_requires_ready_voters_and_reverts() {
     let mut run = Run::at(Level(2));
     let Decision::Planned(change) = run.control(tls_only(false)) else {
         panic!("not planned");
@@ -77,7 +77,7 @@ fn plaintext_goes_once_every_voter_can_do_without_and_comes_back() {
 }
 
 #[test]
-fn one_change_of_it_comes_to_its_end_before_the_next() {
+fn security_changes_run_one_at_a_time() {
     let mut run = Run::at(Level(2));
     let Decision::Planned(change) = run.control(tls_only(true)) else {
         panic!("not planned");
@@ -104,7 +104,7 @@ fn one_change_of_it_comes_to_its_end_before_the_next() {
 }
 
 #[test]
-fn authorities_are_bounded() {
+fn trusted_ca_size_is_bounded() {
     let mut run = Run::at(Level(2));
     let mut plan = |bytes: usize| {
         let trusted = [(Digest([7; 32]), Bytes::from(vec![0; bytes]))].into();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_setting_is_kept_until_it_is_unset_and_one_out_of_its_range_is_refused() {
+fn settings_persist_and_are_range_checked() {
     let mut run = Run::at(Level(2));
     for setting in Setting::ALL {
         assert_eq!(Setting::named(setting.name()), Some(setting));

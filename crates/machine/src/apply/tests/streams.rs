@@ -21,7 +21,7 @@ fn code_of(decision: Decision) -> String {
 }
 
 #[test]
-fn a_consumer_stands_in_the_log_within_its_stream_and_is_found_again() {
+fn consumer_offset_is_validated_and_persisted() {
     let mut run = Run::new();
     assert_eq!(commit(&mut run, "notes.log", 0, None, false), "unknown_stream");
     run.switched(1, 1, &[]);
@@ -50,7 +50,7 @@ fn a_consumer_stands_in_the_log_within_its_stream_and_is_found_again() {
 }
 
 #[test]
-fn a_consumer_that_is_removed_is_gone_from_the_rows_too() {
+fn consumer_removal_is_persisted() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let remove = || {
@@ -69,7 +69,7 @@ fn a_consumer_that_is_removed_is_gone_from_the_rows_too() {
 }
 
 #[test]
-fn the_machines_other_rows_lie_beside_those_of_consumers() {
+fn consumer_rows_coexist_with_other_system_rows() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     commit(&mut run, "notes.log", 0, None, false);
@@ -90,7 +90,7 @@ fn trim(run: &mut Run, starts: &[(&str, u64)]) -> String {
 }
 
 #[test]
-fn a_stream_is_trimmed_within_its_extent_all_or_nothing_and_never_back() {
+fn trim_is_bounded_atomic_and_monotonic() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     for text in ["a one", "b two", "c three"] {

@@ -129,7 +129,7 @@ fn claim(session: SessionId, sequence: u64) -> Option<Claim> {
 }
 
 #[test]
-fn what_clients_have_comes_along_and_nothing_is_applied_twice() {
+fn takeover_transfers_sessions_and_consumers() {
     let (mut blue, mut green) = both();
     let session = blue.session();
     let first = blue.request(claim(session, 1), "put", "a two");
@@ -212,7 +212,7 @@ fn what_clients_have_comes_along_and_nothing_is_applied_twice() {
 }
 
 #[test]
-fn a_fence_that_was_lifted_hands_nothing_over() {
+fn lifted_fence_cannot_commit() {
     let (mut blue, mut green) = both();
     let change = green.takes_over(BLUE);
     let fence = blue.fence(change);
@@ -251,7 +251,7 @@ fn a_fence_that_was_lifted_hands_nothing_over() {
 }
 
 #[test]
-fn the_way_back_forgets_what_was_before() {
+fn reverse_takeover_replaces_stale_client_state() {
     let (mut blue, mut green) = both();
     let session = blue.session();
     let change = green.takes_over(BLUE);
@@ -286,7 +286,7 @@ fn the_way_back_forgets_what_was_before() {
 }
 
 #[test]
-fn credentials_count_on_both_sides_and_what_was_revoked_stays_so() {
+fn takeover_merges_tokens_and_preserves_revocations() {
     let (mut blue, mut green) = both();
     let change_access = |run: &mut Run, asked| {
         let caller = Some(Caller {
@@ -338,7 +338,7 @@ fn credentials_count_on_both_sides_and_what_was_revoked_stays_so() {
 }
 
 #[test]
-fn events_keep_their_offsets_and_times() {
+fn copied_events_retain_offsets_and_times() {
     let mut green = Run::of(GREEN, LEVEL_MAX);
     green.switched(1, 1, &[]);
     let Decision::Planned(change) = green.control(Body::PlanMigration(events_of(BLUE))) else {
@@ -390,7 +390,7 @@ fn events_keep_their_offsets_and_times() {
 }
 
 #[test]
-fn what_comes_along_and_how_long_it_may_take_is_bounded() {
+fn fence_duration_successors_and_pages_are_bounded() {
     use crate::limits::{CARRIED_BYTES, CARRIED_REPLY_BYTES_MAX, FENCE_MS_MAX, HEIRS_MAX};
     let (mut blue, _) = both();
     for (asked, given) in [(FENCE_MS_MAX, FENCE_MS_MAX), (FENCE_MS_MAX + 1, FENCE_MS_MAX)] {
@@ -432,7 +432,7 @@ fn what_comes_along_and_how_long_it_may_take_is_bounded() {
 }
 
 #[test]
-fn what_did_not_take_over_leaves_nothing_behind() {
+fn failed_takeover_discards_staged_state() {
     let (mut blue, mut green) = both();
     let session = blue.session();
     let change = green.takes_over(BLUE);
@@ -473,7 +473,7 @@ fn what_did_not_take_over_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_cluster_that_serves_again_does_nothing_twice() {
+fn reopening_expires_all_sessions() {
     let (mut blue, _) = both();
     let session = blue.session();
     let change = ChangeId(9);
@@ -491,7 +491,7 @@ fn a_cluster_that_serves_again_does_nothing_twice() {
 }
 
 #[test]
-fn who_may_have_forgotten_that_it_handed_over_serves_once_that_is_known() {
+fn recovered_cluster_waits_for_ownership_resolution() {
     let lost = || {
         let (mut blue, _) = both();
         let addresses = vec!["127.0.0.1:1".to_owned()];
@@ -540,7 +540,7 @@ fn who_may_have_forgotten_that_it_handed_over_serves_once_that_is_known() {
 }
 
 #[test]
-fn a_cluster_of_a_backup_asks_who_has_taken_over_and_never_hands_over_for_the_old_one() {
+fn restored_cluster_must_query_its_successors() {
     let (mut blue, _) = both();
     let change = ChangeId(5);
     let fence = blue.fence(change);
@@ -567,7 +567,7 @@ fn a_cluster_of_a_backup_asks_who_has_taken_over_and_never_hands_over_for_the_ol
 }
 
 #[test]
-fn a_cluster_takes_over_again_though_the_other_one_has_other_addresses_by_now() {
+fn reverse_takeover_tolerates_changed_addresses() {
     let (mut blue, mut green) = both();
     let change = ChangeId(5);
     let fence = blue.fence(change);
@@ -588,7 +588,7 @@ fn a_cluster_takes_over_again_though_the_other_one_has_other_addresses_by_now() 
 }
 
 #[test]
-fn a_cluster_that_has_taken_over_follows_the_old_one_no_more() {
+fn migration_from_predecessor_is_rejected() {
     let (blue, mut green) = both();
     let (change, fence) = (green.takes_over(BLUE), Index(9));
     green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();

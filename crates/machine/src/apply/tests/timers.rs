@@ -36,7 +36,7 @@ impl Run {
 }
 
 #[test]
-fn what_is_due_runs_once_in_the_order_of_its_times() {
+fn due_timers_run_once_in_order() {
     let mut run = Run::with_timers(|context| {
         context.put(
             TIMERS,
@@ -75,7 +75,7 @@ fn what_is_due_runs_once_in_the_order_of_its_times() {
 }
 
 #[test]
-fn rows_expire_unless_they_are_written_again() {
+fn rows_expire_unless_rewritten() {
     let mut run = Run::with_timers(|context| {
         for (key, at) in [
             (&b"a"[..], "8000"),
@@ -118,7 +118,7 @@ fn rows_expire_unless_they_are_written_again() {
 }
 
 #[test]
-fn one_of_long_ago_does_not_pass_those_that_wait() {
+fn backdated_timer_does_not_overtake_waiting_timers() {
     let mut run = Run::with_timers(|context| {
         context.put(TIMERS, b"b", br#"{"at_ms":2000,"command":"put","payload":"a one"}"#)?;
         let long = [b'x'; 70_000];
@@ -134,7 +134,7 @@ fn one_of_long_ago_does_not_pass_those_that_wait() {
 }
 
 #[test]
-fn a_timer_that_comes_to_nothing_is_told_of_in_a_stream() {
+fn failed_timer_emits_event() {
     let mut run = Run::with_timers(|context| {
         context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"trap","payload":"a b"}"#)?;
         context.put(TIMERS, b"u", br#"{"at_ms":2,"command":"unknown"}"#)?;
@@ -161,7 +161,7 @@ fn a_timer_that_comes_to_nothing_is_told_of_in_a_stream() {
 }
 
 #[test]
-fn one_entry_runs_so_many_and_the_rest_follows() {
+fn timers_per_entry_are_bounded() {
     let mut run = Run::with_timers(|context| {
         for number in 0..=limits::TIMERS_OF_ENTRY_MAX {
             let key = format!("{number:04}");
@@ -178,7 +178,7 @@ fn one_entry_runs_so_many_and_the_rest_follows() {
 }
 
 #[test]
-fn a_timer_waits_for_an_application_that_was_removed_and_goes_with_one_that_is_purged() {
+fn removal_postpones_timers_and_purge_deletes_them() {
     let mut run =
         Run::with_timers(|context| context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"put","payload":"a b"}"#));
     let application = || "notes".to_owned();
@@ -223,7 +223,7 @@ fn postponed_timers_run_after_reinstallation() {
 }
 
 #[test]
-fn at_the_level_of_the_first_release_there_are_none() {
+fn timers_require_level_2() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.notes.act = Some(|context| context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"put"}"#));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_clients_send_is_counted_by_command_and_version_and_a_repeat_is_not() {
+fn usage_counts_commands_but_not_retries() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let Output::Decision(Decision::SessionOpened { session, .. }) = run.entry(Body::OpenSession).unwrap() else {

@@ -62,7 +62,7 @@ fn is_refused(decision: Decision) -> bool {
 }
 
 #[test]
-fn a_change_switches_once_the_nodes_that_were_asked_found_every_row_whole() {
+fn switch_waits_for_assigned_verifiers() {
     let (mut run, change) = Run::to_be_verified();
     assert!(is_refused(run.assign(change, &[2])), "nobody is ready");
     run.ready(1, change);
@@ -94,7 +94,7 @@ fn a_change_switches_once_the_nodes_that_were_asked_found_every_row_whole() {
 }
 
 #[test]
-fn rows_that_do_not_come_through_wait_for_a_person() {
+fn failed_rows_require_approval() {
     let (mut run, change) = Run::to_be_verified();
     run.ready(1, change);
     run.ready(2, change);
@@ -129,7 +129,7 @@ fn rows_that_do_not_come_through_wait_for_a_person() {
 }
 
 #[test]
-fn rows_that_a_version_taken_back_has_left_in_its_shape_are_compared_as_they_are_read_today() {
+fn rows_of_reverted_version_are_verified() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     let taken_back = run.switched(2, 2, &[1]);
@@ -145,7 +145,7 @@ fn rows_that_a_version_taken_back_has_left_in_its_shape_are_compared_as_they_are
 }
 
 #[test]
-fn rows_that_lie_in_an_older_shape_still_are_looked_at_though_the_shape_stays() {
+fn old_shape_rows_are_verified_without_shape_change() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a one");
@@ -161,7 +161,7 @@ fn rows_that_lie_in_an_older_shape_still_are_looked_at_though_the_shape_stays() 
 }
 
 #[test]
-fn a_node_that_says_nothing_for_long_is_passed_by_and_one_that_stops_says_so() {
+fn verification_is_reassigned_on_timeout_and_cancellable() {
     let (mut run, change) = Run::to_be_verified();
     run.ready(1, change);
     run.ready(2, change);

@@ -313,7 +313,7 @@ mod tests {
     };
 
     #[test]
-    fn safeguards_come_back_and_an_unknown_one_is_an_error() {
+    fn safeguards_round_trip_and_reject_unknown_tags() {
         for confirm_within_ms in [None, Some(0), Some(u64::MAX)] {
             for (revert_on_trap, refusals_max) in [(false, None), (true, None), (false, Some(0)), (true, Some(300))] {
                 let safeguards = Safeguards {
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn why_it_was_taken_back_comes_back_and_takes_no_byte_where_it_is_not_kept() {
+    fn revert_cause_is_encoded_only_when_thorough() {
         let causes = [
             RevertCause::Unconfirmed(600_000),
             RevertCause::failed(

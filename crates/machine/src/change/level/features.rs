@@ -230,7 +230,7 @@ mod tests {
     use crate::LEVEL_MAX;
 
     #[test]
-    fn a_new_cluster_has_every_feature_and_no_known_fault() {
+    fn maximum_level_has_every_feature() {
         let at = |level| Catalog {
             cluster: crate::ClusterCatalog {
                 level,

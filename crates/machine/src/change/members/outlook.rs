@@ -260,7 +260,7 @@ mod tests {
     /// Checks exhaustively, for all plans with up to five voters and all sets of live nodes, that the reported
     /// tolerance is exact.
     #[test]
-    fn no_plan_tolerates_less_than_is_said_nor_more() {
+    fn reported_fault_tolerance_is_exact() {
         const NODES: u64 = 5;
         let all: Vec<BTreeSet<NodeId>> = subsets(NODES).collect();
         let mut plans = 0;
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn an_even_number_and_two_zones_are_told_of() {
+    fn even_voters_and_two_zones_cause_warnings() {
         let told = |voters, zones: &[&str]| {
             let outlook = Outlook::of(&catalog(voters, zones), None, |_| true);
             assert_eq!(Outlook::from_bytes(&outlook.to_bytes()).as_ref(), Ok(&outlook));
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_shows_every_step_of_it() {
+    fn tolerance_is_reported_for_each_phase() {
         let plan = |voters: &[u64], way| {
             let plan = PlanMembers {
                 voters: voters.iter().copied().map(NodeId).collect(),

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_module_or_manifest_under_the_same_number_is_another_version() {
+    fn same_version_requires_same_module_and_manifest() {
         let module = b"\0asm".to_vec();
         let digest = machine::Digest::of(&module).to_string();
         let known = json!({"manifest": {"application": "a", "version": 1}, "code": {"module": digest, "meter": 1}});

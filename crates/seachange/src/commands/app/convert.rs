@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_stands_between_the_first_and_the_last() {
+    fn key_position_is_interpolated() {
         let at = |key: &str| between(b"account-00000", key.as_bytes(), b"account-99999");
         assert_eq!(at(""), 0.0);
         assert_eq!(at("account-99999"), 1.0);

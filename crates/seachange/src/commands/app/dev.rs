@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_built_is_no_source() {
+    fn build_outputs_are_not_sources() {
         let directory = tempfile::tempdir().unwrap();
         let write = |path: &str| {
             let path = directory.path().join(path);

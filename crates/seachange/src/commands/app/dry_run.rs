@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_tried_before_there_is_what_runs_them() {
+    fn programs_compile_before_transform_is_installed() {
         let manifest = r#"
             application = "ledger"
             version = 2
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_can_never_run_it_forbids_a_plan_and_one_that_is_down_is_waited_for() {
+    fn incompatible_voter_blocks_and_down_voter_warns() {
         let version = |version| LinkedVersion {
             application: "counter".into(),
             version,

@@ -106,7 +106,7 @@ mod tests {
     use client::wire::Manifest;
 
     #[test]
-    fn the_skeleton_is_filled_in_and_its_manifest_is_one() {
+    fn skeleton_is_filled_in_with_valid_manifest() {
         let files = skeleton("my-counters", Path::new("sdk"));
         for (path, text) in &files {
             assert!(!text.contains("{{"), "{path}: {text}");
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_written_over() {
+    fn existing_directory_is_not_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let new = |name: &str| {
             let arguments = Arguments {

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_a_time_and_a_share_may_be_given_in_any_order() {
+    fn rehearsal_parts_parse_in_any_order() {
         let seen = |text| parse(text).map(|asked| (asked.commands, asked.for_ms, asked.one_in));
         assert_eq!(seen("10000"), Ok((Some(10_000), None, None)));
         assert_eq!(seen("10m"), Ok((None, Some(600_000), None)));

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn every_source_of_the_sdk_travels() {
+    fn all_sdk_sources_are_bundled() {
         let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk");
         let mut there = BTreeSet::new();
         sources(&sdk.join("src"), &mut there);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn its_manifest_needs_no_workspace() {
+    fn bundled_manifest_needs_no_workspace() {
         let manifest = manifest().unwrap();
         assert!(!manifest.contains("workspace"), "{manifest}");
         let manifest: Table = manifest.parse().unwrap();

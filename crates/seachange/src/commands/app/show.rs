@@ -336,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kept_table_is_shown_with_the_way_to_purge_it() {
+    fn retained_table_shows_purge_command() {
         let app = json!({
             "name": "ledger", "in_force": null, "versions": [], "change": null, "reversible": null, "history": [],
             "kept_tables": ["totals"]
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_an_upcast_brings_on_is_shown_as_taken() {
+    fn usage_shows_upcast_payload_versions() {
         let upcast = |from: u16, to: u16| json!({"from": from, "to": to, "program": "."});
         let command = json!({"name": "transfer", "versions": [4], "upcasts": [upcast(2, 3), upcast(3, 4)]});
         let version = json!({

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_step_has_a_line_with_how_many_may_fail() {
+    fn each_step_shows_its_fault_tolerance() {
         let step = |when: &str, voters: &[&str], may_fail| MembersStep {
             when: when.into(),
             voters: voters

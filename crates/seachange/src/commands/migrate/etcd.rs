@@ -289,13 +289,13 @@ mod tests {
     }
 
     #[test]
-    fn keys_behind_a_prefix_end_where_its_last_byte_counts_on() {
+    fn range_end_increments_last_byte() {
         assert_eq!(range_end(b"a/"), b"a0");
         assert_eq!(range_end(b""), b"\0");
     }
 
     #[test]
-    fn a_change_is_a_row_or_that_it_is_gone() {
+    fn watch_events_become_rows_or_deletions() {
         // The format of etcd 3.4.
         let line = br#"{"result":{"header":{"cluster_id":"1","revision":"9"},"events":[
             {"kv":{"key":"Yi9h","create_revision":"6","mod_revision":"6","version":"1","value":"eyJuIjoxfQ=="}},

@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_an_exported_row_or_has_its_key_in_a_field() {
+    fn line_is_exported_row_or_keyed_object() {
         let found = read(br#"{"table":"accounts","key":"ada","document":{"a":1}}"#, None).unwrap();
         assert_eq!(
             (found.table.as_deref(), found.row.document.as_deref()),
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_a_cluster_unless_it_is_a_path_or_etcd() {
+    fn source_is_cluster_unless_path_or_etcd() {
         let of = |text: &str| Source::of(&[text.to_owned()]);
         assert!(of("127.0.0.1:7070").is_none() && of("http://127.0.0.1:7070/").is_none());
         assert!(matches!(of("./rows.ndjson"), Some(Source::File(_))));

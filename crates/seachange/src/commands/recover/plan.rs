@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_term_goes_before_the_highest_index() {
+    fn term_takes_precedence_over_index() {
         let (old, new) = (survivor(1, (200, 3), 5), survivor(2, (100, 4), 5));
         let plan = plan(&[old, new], &["n3", "4", "n5"]).unwrap();
         assert_eq!((plan.survivor.node, plan.may_lose), (2, true));
@@ -216,13 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn half_of_an_even_number_holds_all_that_was_acknowledged() {
+    fn losing_exactly_half_loses_no_commands() {
         let survivors = [survivor(1, (100, 4), 4), survivor(2, (90, 4), 4)];
         assert!(!plan(&survivors, &["n3", "n4"]).unwrap().may_lose);
     }
 
     #[test]
-    fn nothing_is_forced_without_need_and_nobody_is_passed_over() {
+    fn unnecessary_or_incomplete_plan_is_rejected() {
         let one = || survivor(1, (100, 4), 3);
         let refused = |survivors: &[Survivor], destroyed: &[&str]| plan(survivors, destroyed).unwrap_err();
         assert!(refused(&[one(), survivor(2, (100, 4), 3)], &["n3"]).contains("a majority of the voters is there"));

@@ -358,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_an_address_with_or_without_its_scheme() {
+    fn address_scheme_is_optional() {
         for good in ["http://127.0.0.1:7070", "http://127.0.0.1:7070/", "127.0.0.1:7070"] {
             assert_eq!(address(good).as_deref(), Ok("127.0.0.1:7070"), "{good}");
         }
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_begins_where_the_log_goes_on_from_a_state() {
+    async fn copy_starts_at_state_contiguous_with_log() {
         let environment = real::environment();
         let admin = connection::admin_at(&["127.0.0.1:1".to_owned()], &environment).unwrap();
         let copying = Copying {
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_that_came_to_no_end_leaves_nothing_where_it_was_to_be_kept() {
+    async fn incomplete_copy_is_removed() {
         let disk = real::environment().disk;
         let home = tempfile::tempdir().unwrap();
         let keep = home.path().join("kept");

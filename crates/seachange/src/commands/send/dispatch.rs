@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_keeps_its_sequence_through_all_runs() {
+    fn line_keeps_sequence_number_across_runs() {
         let mut first = dispatch("1-", None);
         first.offer(lines([1, 2, 4, 5, 6, 7]));
         assert!(first.wants_session() && first.next().is_none());
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_surely_was_not_applied_needs_no_session() {
+    fn unapplied_lines_resume_without_session() {
         let mut dispatch = dispatch("3-", None);
         dispatch.offer(lines([3, 4, 5]));
         dispatch.opened(17);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interruption_leaves_what_was_not_sent() {
+    fn interruption_leaves_unsent_lines() {
         let mut dispatch = dispatch("1-", None);
         dispatch.offer(lines(1..=9));
         dispatch.opened(17);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_an_expired_session_go_into_the_next_when_all_have_ended() {
+    fn expired_lines_are_resent_in_next_session() {
         let mut dispatch = dispatch("1-", None);
         dispatch.offer(lines(1..=5));
         dispatch.opened(17);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn once_the_session_of_an_earlier_run_has_expired_nobody_can_tell() {
+    fn expired_earlier_session_makes_outcomes_unknown() {
         let mut dispatch = dispatch("2,5,8-", Some(17));
         dispatch.offer(lines([2, 5, 8, 9]));
         sent(&mut dispatch);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_and_the_spread_of_sequences_are_bounded() {
+    fn bytes_and_sequence_spread_are_bounded() {
         let mut dispatch = Dispatch::new(Selection::from_line(1), None, 1024);
         let large = (1..=20).map(|place| Payload {
             place,

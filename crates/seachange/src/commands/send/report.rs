@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_counts_by_the_second() {
+    fn rate_is_per_second() {
         assert_eq!(rate(500, Duration::from_millis(250)), 2000);
         assert_eq!(rate(0, Duration::ZERO), 0);
     }

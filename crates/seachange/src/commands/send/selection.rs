@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_selects_the_same() {
+    fn selection_parses_and_formats() {
         let selection: Selection = "9-, 3-5,7,4-6".parse().unwrap();
         assert_eq!(selection.to_string(), "3-6,7,9-");
         assert_eq!(selection.open_from(), 9);

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bars_lie_where_their_time_does() {
+    fn bars_are_positioned_by_time() {
         let stage = |stage, node, at_us, us| TraceStage { stage, node, at_us, us };
         let trace = Trace {
             trace_id: "4bf9".into(),

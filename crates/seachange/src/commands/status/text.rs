@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_that_is_well() {
+    fn healthy_cluster_is_described() {
         let view = View::of(
             &status(1),
             &[1, 2, 3].map(|node| Ok(status(node))),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_of_an_older_level_tells_its_faults_and_is_well() {
+    fn old_level_lists_faults_but_is_healthy() {
         let mut old = status(1);
         (old.level, old.level_faults) = (1, vec!["it forgets tables".into(), "it mixes replies up".into()]);
         let answers = [1, 2, 3].map(|node| Ok(Status { node, ..old.clone() }));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_ahead_of_the_clocks_is_told_of_and_no_trouble() {
+    fn log_time_ahead_is_reported_but_healthy() {
         let answers = [1, 2, 3].map(|node| {
             let log_ahead_ms = 3_600_000;
             Ok(Status {
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_is_not() {
+    fn unhealthy_cluster_is_described() {
         let mut parked = status(3);
         parked.parked = Some("entry 7 is of a kind that this binary does not know".into());
         let answers = [Ok(status(1)), Err("nobody answers".into()), Ok(parked)];

@@ -528,13 +528,13 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn nothing_is_wrong_with_three_that_agree() {
+    fn three_matching_nodes_are_healthy() {
         let all = [1, 2, 3].map(|node| Ok(status(node)));
         assert_eq!(wrongs(|_| {}, all), Vec::<String>::new());
     }
 
     #[test]
-    fn each_thing_that_is_wrong_is_said() {
+    fn each_problem_is_reported() {
         let with = |change: &dyn Fn(&mut Status)| {
             let mut second = status(2);
             change(&mut second);
@@ -577,7 +577,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_cluster_that_elects_again_and_again_is_not_well() {
+    fn frequent_elections_are_a_problem() {
         let elected = |elections: u64| {
             let mut second = status(2);
             second.elections = elections;
@@ -588,7 +588,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn digests_of_different_indexes_are_not_compared_and_a_small_lag_is_no_fault() {
+    fn small_lag_with_different_digest_is_healthy() {
         let mut second = status(2);
         (second.applied, second.digest) = (19_000, "d-2".into());
         let answers = [Ok(status(1)), Ok(second), Ok(status(3))];
@@ -598,7 +598,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_latest_term_is_believed() {
+    fn highest_term_wins() {
         let mut old = status(1);
         (old.term, old.leader, old.leader_http) = (1, None, None);
         let view = View::of(&old, &[1, 2, 3].map(|node| Ok(status(node))), Vec::new(), Vec::new());
@@ -618,7 +618,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_leader_that_no_majority_follows_is_none() {
+    fn leader_without_quorum_is_not_shown() {
         let alone = [Ok(status(1)), Err("refused".to_owned()), Err("refused".to_owned())];
         let view = View::of(&status(1), &alone, Vec::new(), Vec::new());
         assert_eq!(view.leader, Some(1), "so it says itself");
@@ -640,7 +640,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_that_is_not_ready_is_told_of_beside_a_leader() {
+    fn unready_node_is_reported_with_a_leader() {
         let answers = [1, 2, 3].map(|node| Ok(status(node)));
         let view = || View::of(&status(1), &answers, Vec::new(), Vec::new());
         let well = health(None, None);
@@ -672,7 +672,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_leader_that_takes_no_commands_is_not_well() {
+    fn leader_rejecting_commands_is_a_problem() {
         let mut leader = status(1);
         leader.refuses = Some("9 bytes are free".into());
         let answers = [Ok(leader.clone()), Ok(status(2)), Ok(status(3))];
@@ -681,7 +681,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_roll_is_seen_by_how_long_each_process_has_run() {
+    fn roll_progress_is_derived_from_uptime() {
         let answers = [Ok(status(1)), Err("refused".into()), Ok(status(3))];
         let members = View::of(&status(1), &answers, Vec::new(), Vec::new()).members;
         let roll = RollView::of(8_000, &members, 10_000);
@@ -692,7 +692,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn clients_of_all_members_are_counted_by_release() {
+    fn clients_are_counted_by_release() {
         let with = |node: u64, binary: &str| Status {
             clients: vec![client::wire::ConnectedClients {
                 binary: binary.into(),

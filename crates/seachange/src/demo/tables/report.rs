@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_wrong_alone_makes_it_not_ok() {
+    fn any_single_problem_fails_the_report() {
         let report = |findings: Findings, digests_equal: bool, failed: u64| {
             let mut report = Report {
                 resources: 1000,

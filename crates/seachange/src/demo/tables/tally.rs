@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_there_is_fine() {
+    fn unknown_outcomes_may_be_applied_or_not() {
         for (revision, value) in [(2, "2"), (3, "2"), (4, "3")] {
             let found = findings([revision, 1], [&[("by-0", value)], &[("by-1", "0")]]);
             assert_eq!(found, Findings::default(), "{revision} {value}");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_damage_is_found() {
+    fn each_kind_of_damage_is_detected() {
         let good: [&[(&str, &str)]; 2] = [&[("by-0", "2")], &[("by-1", "0")]];
         assert_eq!(findings([1, 1], good).lost, 1, "an acknowledged command left no trace");
         assert_eq!(findings([5, 1], good).doubled, 1);

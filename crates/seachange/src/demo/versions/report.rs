@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_report_is_ok_and_says_so() {
+    fn clean_report_is_ok() {
         let mut report = report();
         report.conclude(&Findings::default());
         assert!(report.ok);
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_alone_makes_it_not_ok() {
+    fn any_single_problem_fails_the_report() {
         let spoil: [fn(&mut Report); 11] = [
             |report| report.lost = 1,
             |report| report.digests_equal = false,
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn the_json_has_the_keys_that_scripts_go_by() {
+    fn json_report_has_stable_keys() {
         let json = serde_json::to_value(report()).unwrap();
         for key in [
             "acknowledged",

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_run_is_clean() {
+    fn clean_run_has_no_findings() {
         let (sent, events, mut accounts) = clean();
         accounts.insert(account_id(0), Account { balance: 100 });
         accounts.insert(account_id(1), Account { balance: 99 });
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_damage_is_found() {
+    fn each_kind_of_damage_is_detected() {
         let (sent, events, mut accounts) = clean();
         accounts.insert(account_id(0), Account { balance: 100 });
         accounts.insert(account_id(1), Account { balance: 99 });
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_that_was_reported_as_not_applied_must_not_be_there() {
+    fn refused_transfer_must_not_appear_in_stream() {
         let (mut sent, events, mut accounts) = clean();
         accounts.insert(account_id(0), Account { balance: 100 });
         accounts.insert(account_id(1), Account { balance: 99 });

@@ -86,7 +86,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn adding_counts_and_tells() {
+    fn add_updates_counter_and_emits_event() {
         let mut host = MemoryHost::new(&["counters"], &["{{name}}.added"]);
         let add = |counter: &str, by: i64| json!({"counter": counter, "by": by});
         host.apply(&Counters, "add", &add("clicks", 2)).unwrap();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_changes_nothing() {
+    fn refusal_changes_nothing() {
         let mut host = MemoryHost::new(&["counters"], &["{{name}}.added"]);
         host.apply(&Counters, "add", &json!({"counter": "clicks", "by": i64::MAX}))
             .unwrap();

@@ -7,7 +7,7 @@ use super::*;
 use crate::signed::Certificates;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_read_ends_its_connection_and_no_other() {
+async fn malformed_request_closes_only_its_connection() {
     let (cluster, _, mut good) = start(1).await;
     let request = |key: u8, version: u8, body: &[u8]| {
         [
@@ -44,7 +44,7 @@ async fn what_cannot_be_read_ends_its_connection_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_refusal_has_its_code_and_leaves_nothing() {
+async fn rejected_requests_get_codes_and_store_nothing() {
     let (_cluster, line, mut leader) = start(1).await;
     let sized = |bytes| batch_of(&[("k", &"x".repeat(bytes))], 5, None);
     let mut damaged = sized(9).to_vec();
@@ -120,7 +120,7 @@ async fn each_refusal_has_its_code_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_reads_holds_up_nobody_and_gets_no_further() {
+async fn non_reading_client_blocks_only_itself() {
     let (mut cluster, line, mut leader) = start(1).await;
     line.ok(&["topic", "alter", "t", "--partitions", "12"]);
     let large = batch_of(&[("k", &"x".repeat(1_000_000))], 5, None);
@@ -152,7 +152,7 @@ async fn a_client_that_never_reads_holds_up_nobody_and_gets_no_further() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_but_signing_in_is_answered_without_credentials() {
+async fn only_authentication_is_served_without_credentials() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(1, &PORT).await;
     let admin = certificates.administrator(&cluster, 0, "admin");

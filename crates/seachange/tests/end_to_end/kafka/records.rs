@@ -8,7 +8,7 @@ use super::*;
 use crate::binary::app;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_at_the_next_leader_is_no_second_batch_and_all_nodes_hold_the_same() {
+async fn retry_at_new_leader_is_deduplicated() {
     let (mut cluster, line, mut leader) = start(3).await;
     line.ok(&[
         "topic",
@@ -69,7 +69,7 @@ async fn a_retry_at_the_next_leader_is_no_second_batch_and_all_nodes_hold_the_sa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_tells_only_what_is_new_and_a_long_poll_ends_with_it() {
+async fn fetch_session_is_incremental_and_long_polls() {
     let (cluster, _, mut reader) = start(1).await;
     let session = reader
         .call(&Fetch {
@@ -121,7 +121,7 @@ async fn backfill_survives_retention_and_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_is_found_by_its_time_also_after_a_restart() {
+async fn offset_lookup_by_time_survives_restart() {
     let (mut cluster, _, mut leader) = start(1).await;
     for time in [100, 300, 200, 400] {
         leader
@@ -150,7 +150,7 @@ async fn an_offset_is_found_by_its_time_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_is_sent_to_the_node_of_its_rack_while_that_answers() {
+async fn fetch_prefers_live_replica_in_same_rack() {
     let (mut cluster, _, _) = start(3).await;
     let far = (cluster.leader().await.unwrap() + 1) % 3;
     cluster.stop_node(far).await.unwrap();
@@ -175,7 +175,7 @@ async fn a_client_is_sent_to_the_node_of_its_rack_while_that_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_come_in_and_events_go_out_in_the_version_that_is_asked_for() {
+async fn commands_and_versioned_events_work_over_kafka() {
     let (cluster, line, mut leader) = start(1).await;
     let package = tempfile::tempdir().unwrap();
     std::fs::copy(app("ledger-1/ledger.wasm"), package.path().join("ledger.wasm")).unwrap();

@@ -120,7 +120,7 @@ async fn upgrade_and_roll_back(release: Release) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_the_first_release_is_upgraded_and_secured_and_no_request_fails() {
+async fn upgrade_and_securing_of_0_1_0_fail_no_request() {
     let Some(old) = V0_1_0.binary() else {
         return;
     };

@@ -17,7 +17,7 @@ pub fn tells_of_nothing_unexplained(name: &str, log: &str) -> anyhow::Result<()>
 }
 
 #[test]
-fn a_panic_and_a_damage_are_found() {
+fn panics_and_corruption_are_detected() {
     assert!(tells_of_nothing_unexplained("a", "INFO serving\nWARN a peer does not answer\n").is_ok());
     for line in [
         "thread 'main' panicked at src/x.rs",

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_as_it_should_be_passes_with_and_without_what_is_unknown() {
+    fn valid_history_passes_with_unknown_outcomes() {
         let (mut sent, shown) = history();
         assert_eq!(wrong(|_, _| {}), "");
         sent[1].outcome = Outcome::Acknowledged(Balances {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn each_lie_is_found() {
+    fn each_kind_of_violation_is_detected() {
         let lost = wrong(|_, shown| {
             shown.transfers.pop();
         });
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_that_take_turns_are_found() {
+    fn alternating_versions_are_detected() {
         let (_, shown) = history();
         let mut events = shown[0].transfers.clone();
         events.extend(events.clone());

@@ -147,7 +147,7 @@ async fn life(mut disk: CrashDisk, dice: &mut Dice, mut model: Model, term: u64)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_in_many_crashes() {
+async fn acknowledged_records_survive_repeated_crashes() {
     for seed in 0..60 {
         let mut dice = Dice(seed);
         let mut disk = CrashDisk::default();
@@ -159,7 +159,7 @@ async fn nothing_acknowledged_is_lost_in_many_crashes() {
 }
 
 #[tokio::test]
-async fn a_crash_while_a_segment_is_begun_loses_nothing_acknowledged() {
+async fn acknowledged_records_survive_crash_during_rollover() {
     let mut torn = 0;
     for seed in 0..200 {
         let disk = CrashDisk::default();
@@ -194,7 +194,7 @@ async fn a_crash_while_a_segment_is_begun_loses_nothing_acknowledged() {
 }
 
 #[tokio::test]
-async fn what_was_found_after_a_kill_is_not_lost_later() {
+async fn records_recovered_after_kill_are_durable() {
     for seed in 0..20 {
         let disk = CrashDisk::default();
         let log = open(&disk).log;
@@ -217,7 +217,7 @@ async fn what_was_found_after_a_kill_is_not_lost_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_that_was_read_is_not_lost_later() {
+async fn vote_recovered_after_kill_is_durable() {
     for seed in 0..20 {
         let disk = CrashDisk::default();
         let log = open(&disk).log;

@@ -34,7 +34,7 @@ fn last_frame(bytes: &[u8]) -> (usize, usize) {
 }
 
 #[tokio::test]
-async fn a_tail_torn_at_any_byte_is_cut_with_a_warning() {
+async fn torn_tail_is_truncated_with_warning() {
     let disk = CrashDisk::default();
     let last = written(&disk).await.pop().unwrap();
     let whole = disk.get(&last);
@@ -85,7 +85,7 @@ async fn a_tail_torn_at_any_byte_is_cut_with_a_warning() {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_in_what_was_durable_is_damage() {
+async fn flipped_durable_byte_is_corruption() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     for (nth, path) in paths.iter().enumerate() {
@@ -108,7 +108,7 @@ async fn a_flipped_byte_in_what_was_durable_is_damage() {
 }
 
 #[tokio::test]
-async fn a_record_zeroed_out_is_damage() {
+async fn zeroed_record_is_corruption() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     for path in &paths {
@@ -121,7 +121,7 @@ async fn a_record_zeroed_out_is_damage() {
 }
 
 #[tokio::test]
-async fn damage_found_while_reading_is_an_error() {
+async fn read_reports_corruption() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     let log = open(&disk).log;
@@ -141,7 +141,7 @@ async fn damage_found_while_reading_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_header_that_cannot_be_read_says_so() {
+async fn corrupt_header_error_names_file() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     for path in &paths {
@@ -159,7 +159,7 @@ async fn a_header_that_cannot_be_read_says_so() {
 }
 
 #[tokio::test]
-async fn a_newer_format_and_a_foreign_log_are_named() {
+async fn newer_format_and_foreign_log_are_reported() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     let mut bytes = disk.get(&paths[1]);
@@ -191,7 +191,7 @@ async fn a_newer_format_and_a_foreign_log_are_named() {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_noticed() {
+async fn missing_segment_is_detected() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     for missing in &paths[..paths.len() - 1] {
@@ -210,7 +210,7 @@ async fn a_missing_segment_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_noticed_after_a_purge_that_does_not_explain_it() {
+async fn missing_segment_after_purge_point_is_detected() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     let log = open(&disk).log;
@@ -225,7 +225,7 @@ async fn a_missing_segment_is_noticed_after_a_purge_that_does_not_explain_it() {
 }
 
 #[tokio::test]
-async fn purged_segments_that_come_back_are_no_gap() {
+async fn reappearing_purged_segment_is_removed() {
     let disk = CrashDisk::default();
     let paths = written(&disk).await;
     let old = disk.get(&paths[0]);
@@ -243,7 +243,7 @@ async fn purged_segments_that_come_back_are_no_gap() {
 }
 
 #[tokio::test]
-async fn a_torn_vote_leaves_the_one_before_and_two_are_damage() {
+async fn vote_survives_one_torn_slot_only() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     let votes = [1, 2].map(|term| Vote {
@@ -280,7 +280,7 @@ async fn a_torn_vote_leaves_the_one_before_and_two_are_damage() {
 }
 
 #[tokio::test]
-async fn a_committed_position_that_cannot_be_read_is_none() {
+async fn unreadable_commit_position_is_discarded() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(1..=5, 1)).await.unwrap();

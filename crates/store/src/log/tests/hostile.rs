@@ -79,7 +79,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn pages_are_read(bytes in hostile(vec![page()]), reseal: bool) {
+    fn page_decoding_is_robust(bytes in hostile(vec![page()]), reseal: bool) {
         let bytes = Bytes::from(if reseal { resealed(bytes) } else { bytes });
         let (read, peak) = peak_bytes(|| read_page(&bytes));
         prop_assert!(peak <= (8 << 10) + 64 * bytes.len(), "{peak} for {}", bytes.len());
@@ -94,7 +94,7 @@ proptest! {
     #![proptest_config(cases(300))]
 
     #[test]
-    fn a_tampered_log_gives_what_it_had_or_says_why_not((path, bytes) in tampered()) {
+    fn corrupted_log_yields_prefix_or_error((path, bytes) in tampered()) {
         block_on(async {
             let disk = CrashDisk::default();
             for (name, original) in written() {
@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_are_read(bytes in hostile(frames()), salt in prop::sample::select(&[5_u32, 6][..])) {
+    fn frame_decoding_is_robust(bytes in hostile(frames()), salt in prop::sample::select(&[5_u32, 6][..])) {
         let (decoded, peak) = peak_bytes(|| record::Frame::decode(&bytes, salt, 128));
         prop_assert_eq!(peak, 0, "a frame is read in place");
         if let record::Decoded::Frame(frame) = decoded {

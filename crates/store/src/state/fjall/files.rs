@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_is_still_being_written_grows_and_one_that_is_damaged_does_not() {
+    fn growth_is_accepted_but_modification_is_not() {
         let directory = tempfile::tempdir().unwrap();
         for name in DIRECTORIES {
             let files = directory.path().join(name);

@@ -138,7 +138,7 @@ fn first(state: &State, start: u32, reverse: bool, count: usize) -> Vec<u32> {
 
 /// Simulates an application that uses a table as a queue for a long time, with checkpoints and a restart.
 #[test]
-fn the_first_row_costs_the_same_however_many_were_removed_in_front_of_it() {
+fn queue_scan_cost_is_independent_of_deletions() {
     let marks = Arc::new(Marks::with_weight(1));
     let open = || State::open(marks.clone(), StateOptions { cache_bytes: 64 << 10 });
     let mut state = open();
@@ -164,7 +164,7 @@ fn the_first_row_costs_the_same_however_many_were_removed_in_front_of_it() {
 
 /// Gaps also work in the middle of a table, and in reverse scans.
 #[test]
-fn removed_rows_behind_the_first_are_passed_once() {
+fn tombstones_mid_table_are_skipped_once() {
     for reverse in [false, true] {
         let marks = Arc::new(Marks::with_weight(1));
         let mut state = State::open(marks.clone(), StateOptions { cache_bytes: 0 });
@@ -192,7 +192,7 @@ fn removed_rows_behind_the_first_are_passed_once() {
 }
 
 #[test]
-fn few_removed_rows_are_passed_and_what_is_remembered_is_bounded() {
+fn gaps_have_minimum_size_and_bounded_count() {
     let step = STATE_GAP_ROWS_MIN as u32 + 1;
     for removed in [step - 2, step - 1] {
         let marks = Arc::new(Marks::with_weight(1));
@@ -222,7 +222,7 @@ fn few_removed_rows_are_passed_and_what_is_remembered_is_bounded() {
 /// After a restart, earlier deletions are unknown, and fjall does not report them. They are estimated from the time
 /// that a step takes.
 #[test]
-fn fjall_tells_many_removed_rows_by_the_time_that_they_take() {
+fn fjall_estimates_tombstones_from_elapsed_time() {
     let directory = tempfile::tempdir().unwrap();
     const ROWS: u32 = 100_000;
     let all =

@@ -176,7 +176,7 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
 proptest! {
     #![proptest_config(crate::mutations::cases(400))]
     #[test]
-    fn the_state_is_its_twin(
+    fn state_matches_reference_model(
         actions in proptest::collection::vec(action(), 1..150),
         // No cache, a cache that is small enough to evict rows, and a cache that fits all rows.
         cache_bytes in prop_oneof![Just(0), Just(64 << 10), Just(1 << 20)],

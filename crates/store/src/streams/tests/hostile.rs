@@ -27,7 +27,7 @@ proptest! {
     #![proptest_config(cases(300))]
 
     #[test]
-    fn a_tampered_stream_gives_what_it_had_or_says_why_not((path, bytes) in tampered(), end in 0..301_u64) {
+    fn corrupted_stream_never_returns_wrong_events((path, bytes) in tampered(), end in 0..301_u64) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let _within = runtime.enter();
         let disk = CrashDisk::default();

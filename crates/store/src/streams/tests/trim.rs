@@ -50,7 +50,7 @@ fn from_start(reader: &StreamReader) -> Vec<Event> {
 }
 
 #[tokio::test]
-async fn readers_are_told_where_a_trimmed_stream_begins_before_a_file_goes() {
+async fn trim_is_visible_before_files_are_deleted() {
     let (disk, mut streams) = filled();
     let (reader, files_before) = (streams.reader(), files(&disk));
     // The start offset may be in the middle of a batch.
@@ -74,7 +74,7 @@ async fn readers_are_told_where_a_trimmed_stream_begins_before_a_file_goes() {
 }
 
 #[tokio::test]
-async fn whole_segments_go_and_the_last_one_stays_while_it_has_an_event_left() {
+async fn trim_deletes_only_fully_trimmed_segments() {
     let (disk, mut streams) = filled();
     let all = bases(&disk);
     assert!(all.len() > 5, "{all:?}");
@@ -98,7 +98,7 @@ async fn whole_segments_go_and_the_last_one_stays_while_it_has_an_event_left() {
 }
 
 #[tokio::test]
-async fn with_the_last_event_the_last_segment_goes_and_the_next_event_begins_one() {
+async fn trimming_all_events_deletes_last_segment() {
     let (disk, mut streams) = filled();
     trim(&mut streams, 300);
     let trimmed = streams.trimmed();
@@ -124,7 +124,7 @@ async fn with_the_last_event_the_last_segment_goes_and_the_next_event_begins_one
 }
 
 #[tokio::test]
-async fn a_stream_goes_on_behind_events_that_never_came() {
+async fn trim_past_end_skips_offsets() {
     let (disk, mut streams) = filled();
     trim(&mut streams, 510);
     let reader = streams.reader();
@@ -153,7 +153,7 @@ async fn a_stream_goes_on_behind_events_that_never_came() {
 }
 
 #[tokio::test]
-async fn a_listing_names_what_is_needed_and_holds_it_as_long_as_somebody_looks() {
+async fn listing_postpones_segment_deletion() {
     let (disk, mut streams) = filled();
     let environment = disk.environment();
     let all = bases(&disk);
@@ -177,7 +177,7 @@ async fn a_listing_names_what_is_needed_and_holds_it_as_long_as_somebody_looks()
 }
 
 #[tokio::test]
-async fn a_snapshot_of_a_trimmed_stream_is_put_in_place() {
+async fn snapshot_of_trimmed_stream_is_installed() {
     let (disk, mut streams) = filled();
     let environment = disk.environment();
     let all = bases(&disk);
@@ -201,7 +201,7 @@ async fn a_snapshot_of_a_trimmed_stream_is_put_in_place() {
 }
 
 #[tokio::test]
-async fn segments_that_a_crash_brought_back_are_removed() {
+async fn trimmed_segments_are_deleted_after_crash() {
     let (disk, _) = filled();
     let (all, paths) = (bases(&disk), disk.paths());
     // Any subset of the segments before the start offset may remain.
@@ -221,7 +221,7 @@ async fn segments_that_a_crash_brought_back_are_removed() {
 }
 
 #[tokio::test]
-async fn files_that_begin_behind_the_start_are_damage_and_named() {
+async fn missing_live_segment_is_reported_as_corruption() {
     let (disk, _) = filled();
     let (all, paths) = (bases(&disk), disk.paths());
     for (gone, start, named) in [(0, 0, 1), (0, all[1] - 1, 1), (2, all[2], 3), (2, all[1] + 1, 3)] {
@@ -246,7 +246,7 @@ async fn files_that_begin_behind_the_start_are_damage_and_named() {
 type History = Vec<(u64, u64)>;
 
 #[tokio::test]
-async fn any_crash_leaves_what_the_state_asks_for_and_replay_makes_the_same_files() {
+async fn replay_after_any_crash_recreates_identical_files() {
     let mut removals = 0;
     for seed in 0..300 {
         let mut dice = Dice(seed);
@@ -328,7 +328,7 @@ fn assert_same_as_if_it_never_crashed(disk: &CrashDisk, history: &[(u64, u64)]) 
 }
 
 #[tokio::test]
-async fn the_files_of_a_stream_that_is_no_more_go_once_that_is_durable() {
+async fn deleted_stream_files_are_removed_once_durable() {
     let (disk, mut streams) = filled();
     let (files_before, end) = (files(&disk), streams.next(STREAM));
     streams.trim(&starts(end.0));

@@ -53,7 +53,7 @@ fn check_edge(module: &[u8], twin: &[u8], args: &[i32], total: i64) {
 }
 
 #[test]
-fn straight_line_by_hand() {
+fn straight_line_cost() {
     // Entry 2, local.get 1, i32.const 1, i32.add 1, end 0.
     check(
         r#"(module (memory (export "memory") 1)
@@ -66,7 +66,7 @@ fn straight_line_by_hand() {
 }
 
 #[test]
-fn loop_by_hand() {
+fn loop_cost() {
     // Entry costs 2. Each iteration costs 5: local.get, const, sub, tee and br_if.
     check(
         r#"(module (memory (export "memory") 1)
@@ -82,7 +82,7 @@ fn loop_by_hand() {
 }
 
 #[test]
-fn locals_and_dear_instructions_by_hand() {
+fn locals_and_expensive_instructions_cost() {
     // Entry 2 + 9 locals / 4 = 4; two consts and div_u 1 + 1 + 8; const, convert, sqrt 1 + 1 + 8; drop 1; popcnt 4.
     check(
         r#"(module (memory (export "memory") 1)
@@ -124,7 +124,7 @@ fn nested_blocks_and_ifs() {
 }
 
 #[test]
-fn branch_tables_that_stay_and_that_leave() {
+fn branch_tables_within_and_out_of_function() {
     check(
         r#"(module (memory (export "memory") 1)
             (func $pick (param i32) (result i32)
@@ -179,7 +179,7 @@ fn early_returns_and_branches_out_of_the_function() {
 }
 
 #[test]
-fn unreachable_code_is_left_out() {
+fn unreachable_code_is_omitted() {
     check(
         r#"(module (memory (export "memory") 1)
             (func (export "run") (param i32) (result i32)
@@ -221,7 +221,7 @@ fn recursion() {
 }
 
 #[test]
-fn indirect_calls_also_of_imports() {
+fn indirect_calls_including_imports() {
     check(
         r#"(module
             (import "app_1" "put" (func $put (param i32 i32 i32 i32)))
@@ -294,7 +294,7 @@ fn several_results_and_block_parameters() {
 }
 
 #[test]
-fn a_trap_of_the_guests_own_costs_the_whole_budget() {
+fn guest_trap_costs_whole_budget() {
     check(
         r#"(module (memory (export "memory") 1)
             (func (export "run") (param i32) (result i32)

@@ -12,7 +12,7 @@ const MODULES: u64 = 300;
 const STACK: usize = 8 << 20;
 
 #[test]
-fn the_native_stack_has_twice_what_the_worst_frames_take() {
+fn native_stack_has_double_worst_case_margin() {
     on_large_stack(|| {
         let engine = engine(OptLevel::Speed, RegallocAlgorithm::Backtracking, STACK);
         let bytes_a_unit = |text: &str| bytes_a_unit(&engine, &metered(text).expect("accepted"));

@@ -111,14 +111,14 @@ proptest! {
     #![proptest_config(cases(2_000))]
 
     #[test]
-    fn random_bytes_are_answered(bytes in prop::collection::vec(any::<u8>(), 0..200), header in any::<bool>()) {
+    fn random_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), header in any::<bool>()) {
         let mut module = if header { b"\0asm\x01\0\0\0".to_vec() } else { Vec::new() };
         module.extend(bytes);
         answers(&module);
     }
 
     #[test]
-    fn mutated_modules_are_answered_and_count_like_their_twins(
+    fn mutated_modules_match_reference(
         pick in any::<prop::sample::Index>(),
         mutations in prop::collection::vec(mutation(), 1..4),
     ) {

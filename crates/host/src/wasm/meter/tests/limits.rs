@@ -6,7 +6,7 @@ use super::super::{FRAME_BASE_UNITS, FRAME_VALUE_UNITS, START_EXPORT};
 use super::{Call, Ending, engine, metered, on_large_stack};
 
 #[test]
-fn an_endless_loop_runs_out_of_fuel() {
+fn endless_loop_runs_out_of_fuel() {
     for body in [
         "(loop (br 0))",
         "(loop (loop (br 1)))",
@@ -20,7 +20,7 @@ fn an_endless_loop_runs_out_of_fuel() {
 }
 
 #[test]
-fn an_endless_tree_of_calls_runs_out_of_fuel() {
+fn exponential_call_tree_runs_out_of_fuel() {
     let text = r#"(module (memory (export "memory") 1)
         (func $f (export "run") (param i32)
             (if (local.get 0) (then
@@ -53,7 +53,7 @@ fn depth_is_counted_exactly() {
 }
 
 #[test]
-fn depth_is_given_back_when_a_call_returns() {
+fn depth_is_restored_on_return() {
     let text = r#"(module (memory (export "memory") 1) (table 1 funcref) (elem (i32.const 0) $g)
         (func $g (call $h)) (func $h)
         (func (export "run") (param i32)
@@ -144,7 +144,7 @@ fn greedy_values(start: &str) -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn endless_recursion_hits_the_depth_limit_before_the_native_stack() {
+fn depth_limit_precedes_native_stack_overflow() {
     const DEPTH: i32 = 4 << 20;
     // The native stack is barely larger than the budget, which shows that one unit covers one byte of the engine's
     // frames.
@@ -208,7 +208,7 @@ fn large_operands_are_charged_before_they_run() {
 }
 
 #[test]
-fn an_import_is_not_reached_without_fuel_for_it() {
+fn import_is_not_called_without_fuel() {
     let text = r#"(module (import "app_1" "tick" (func $tick (result i32))) (memory (export "memory") 1)
         (func (export "run") (drop (call $tick))))"#;
     let module = metered(text).expect("accepted");
@@ -231,7 +231,7 @@ fn an_import_is_not_reached_without_fuel_for_it() {
 }
 
 #[test]
-fn an_exported_import_is_its_wrapper() {
+fn exported_import_uses_wrapper() {
     let text = r#"(module (import "app_1" "tick" (func $tick (result i32))) (memory (export "memory") 1)
         (export "run" (func $tick)))"#;
     let module = metered(text).expect("accepted");
@@ -249,7 +249,7 @@ fn an_exported_import_is_its_wrapper() {
 }
 
 #[test]
-fn growth_stops_at_the_policys_limit() {
+fn memory_growth_stops_at_policy_limit() {
     let text = r#"(module (memory (export "memory") 1)
         (func (export "run") (param i32) (result i32) (memory.grow (local.get 0))))"#;
     let module = metered(text).expect("accepted");
@@ -259,7 +259,7 @@ fn growth_stops_at_the_policys_limit() {
 }
 
 #[test]
-fn a_start_function_is_run_by_the_host_under_both_limits() {
+fn start_function_is_metered_and_run_by_host() {
     let text = |body: &str| {
         format!(
             r#"(module (memory (export "memory") 1) (global $g (mut i32) (i32.const 1))

@@ -27,7 +27,7 @@ const SAMPLE: &str = r#"(module $named
 /// If this test fails, the meter has changed, and nodes with the old and new meters would disagree about installed
 /// modules. Keep the old meter, and give the new one a new version number.
 #[test]
-fn meter_1_writes_these_bytes() {
+fn meter_1_output_is_stable() {
     assert_eq!(METER, 1);
     let bytes = metered(SAMPLE).expect("accepted");
     assert_eq!(bytes, metered(SAMPLE).expect("accepted"), "the same bytes each time");
@@ -40,7 +40,7 @@ fn meter_1_writes_these_bytes() {
 }
 
 #[test]
-fn sections_are_in_order_and_custom_sections_are_gone() {
+fn sections_are_ordered_and_custom_sections_dropped() {
     let bytes = metered(SAMPLE).expect("accepted");
     let mut sections = Vec::new();
     for payload in Parser::new(0).parse_all(&bytes) {
@@ -74,7 +74,7 @@ fn sections_are_in_order_and_custom_sections_are_gone() {
 }
 
 #[test]
-fn a_smaller_maximum_of_the_guests_own_stays() {
+fn smaller_guest_maximum_is_preserved() {
     let bytes = metered(r#"(module (memory (export "memory") 1 2) (table 1 3 funcref))"#).expect("accepted");
     for payload in Parser::new(0).parse_all(&bytes) {
         match payload.expect("valid") {

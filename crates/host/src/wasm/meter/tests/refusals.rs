@@ -29,7 +29,7 @@ fn check_with(text: &str, policy: &Policy, expected: Expect) {
 }
 
 #[test]
-fn an_ordinary_guest_is_accepted() {
+fn ordinary_guest_is_accepted() {
     check(&guest(""), expect!["accepted"]);
 }
 
@@ -151,7 +151,7 @@ fn small() -> Policy {
 }
 
 #[test]
-fn sizes_of_code() {
+fn code_size_limits() {
     let small = small();
     check_with(&guest(""), &small, expect!["accepted"]);
     check_with(
@@ -206,7 +206,7 @@ fn sizes_of_code() {
 }
 
 #[test]
-fn sizes_of_what_is_declared() {
+fn declaration_limits() {
     let small = small();
     let tick = r#"(import "app_1" "tick" (func (result i32)))"#;
     check_with(
@@ -320,7 +320,7 @@ fn exports() {
 }
 
 #[test]
-fn a_guest_cannot_name_the_meters_globals() {
+fn guest_cannot_access_meter_globals() {
     // In the instrumented module, globals 0 and 1 would belong to the meter.
     check(
         &guest("(func (global.set 0 (i64.const 1)))"),
@@ -337,7 +337,7 @@ fn a_guest_cannot_name_the_meters_globals() {
 }
 
 #[test]
-fn the_fastest_growing_function_still_fits() {
+fn worst_case_function_growth_fits() {
     // Each instruction grows from 2 bytes to between 26 and 32. See `Policy::function_bytes_max`.
     let text = |count: usize| {
         guest(&format!(
@@ -360,7 +360,7 @@ fn the_fastest_growing_function_still_fits() {
 }
 
 #[test]
-fn what_llvm_writes_is_accepted() {
+fn llvm_output_is_accepted() {
     use wasm_encoder::*;
     // LLVM pads the table index of `call_indirect` to five bytes, for the linker to fill in.
     let mut body = Function::new([]);

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_are_taken_one_after_the_other_down_to_the_version_asked_for() {
+    fn downcasts_chain_to_requested_version() {
         let contract = contract(4, &[(4, 3), (3, 1)]);
         let path = |from, to| {
             let casts = contract.downcasts_of(STREAM, from, to)?;
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_contradicts_its_manifest_is_refused_with_what_it_is() {
+    fn event_contract_is_validated_against_manifest() {
         let says = |contract: &EventContract, what: &str| {
             let said = contract.check(&manifest());
             assert!(

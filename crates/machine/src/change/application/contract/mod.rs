@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn declared_differences_are_counted_and_each_is_one() {
+    fn expected_differences_are_bounded_and_validated() {
         let with = |count: usize, at: &Expected, when: &str| {
             let declared = DeclaredDifference {
                 at: at.clone(),
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_are_taken_one_after_the_other_up_to_a_version_that_is_taken() {
+    fn upcasts_chain_to_accepted_version() {
         let casts = [(1, 2), (2, 4), (3, 4)];
         assert_eq!(path(&casts, 4), Some(vec![]));
         assert_eq!(path(&casts, 3), Some(vec![4]));
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contract_that_contradicts_its_manifest_is_refused_with_what_it_is() {
+    fn contract_is_validated_against_manifest() {
         let refusal = |casts: &[(u16, u16)]| contract(casts).check(&manifest(&[2, 4])).err().map(|error| error.0);
         let says = |casts: &[(u16, u16)], what: &str| {
             let said = refusal(casts);

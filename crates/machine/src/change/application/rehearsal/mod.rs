@@ -473,7 +473,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_expected_difference_is_written_as_it_is_read_and_nothing_else_is() {
+    fn expected_difference_syntax_round_trips() {
         for text in [
             "reply:transfer",
             "rows:accounts/balance",
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_out_otherwise_may_be_approved_and_nothing_else() {
+    fn approval_overrides_only_differences() {
         let plan = RehearsalPlan {
             commands: 5,
             for_ms: 1_000,
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn of_each_kind_a_sample_comes_before_a_second_and_failures_before_differences() {
+    fn samples_rank_novel_locations_and_failures_first() {
         let sample = |index: u64, what: &str| Sample {
             index: Index(index),
             place: 0,

@@ -148,7 +148,7 @@ name = "total"
     }
 
     #[test]
-    fn python_gets_dictionaries_with_types() {
+    fn python_client_uses_typed_dicts() {
         let text = written(Language::Python);
         let lines = [
             "_LimitNeeded = TypedDict(\"_LimitNeeded\", {\"amount\": float})",
@@ -164,7 +164,7 @@ name = "total"
     }
 
     #[test]
-    fn typescript_gets_interfaces() {
+    fn typescript_client_uses_interfaces() {
         let text = written(Language::Typescript);
         let lines = [
             "export interface OpenAccount {",
@@ -177,7 +177,7 @@ name = "total"
     }
 
     #[test]
-    fn rust_gets_structs() {
+    fn rust_client_uses_structs() {
         let text = written(Language::Rust);
         let lines = [
             "    #[serde(rename = \"first name\", skip_serializing_if = \"Option::is_none\")]\n    pub first_name: Option<String>,",
@@ -188,7 +188,7 @@ name = "total"
     }
 
     #[test]
-    fn texts_of_the_manifest_stay_comments() {
+    fn manifest_text_stays_inside_comments() {
         for language in [Language::Python, Language::Typescript, Language::Rust] {
             let text = written(language);
             let mark = if language == Language::Python { "#" } else { "//" };
