@@ -345,7 +345,7 @@ fn mib(bytes: u64) -> f64 {
 fn tell(system: &str, work: &str, bytes: usize, in_flight: usize, measured: &load::Measured) {
     let p50 = measured.quantile(0.5);
     eprintln!(
-        "{system}: {work}, {bytes} bytes, {in_flight} in flight: {:.0} a second, p50 {p50:.2?}, errors {}{}",
+        "{system}: {work}, {bytes} bytes, {in_flight} in flight: {:.0} per second, p50 {p50:.2?}, errors {}{}",
         measured.per_second,
         measured.errors,
         measured

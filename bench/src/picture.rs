@@ -52,7 +52,7 @@ pub fn draw(report: &Report, bytes: usize, path: &Path) -> anyhow::Result<()> {
     chart
         .configure_mesh()
         .x_desc("requests in flight")
-        .y_desc("a second")
+        .y_desc("writes per second")
         .draw()
         .map_err(failed)?;
     for ((system, points), colour) in lines.iter().zip(COLOURS) {
@@ -73,5 +73,5 @@ pub fn draw(report: &Report, bytes: usize, path: &Path) -> anyhow::Result<()> {
 }
 
 fn failed<E: std::error::Error + Send + Sync>(error: DrawingAreaErrorKind<E>) -> anyhow::Error {
-    anyhow!("the picture could not be drawn: {error}")
+    anyhow!("cannot draw the chart: {error}")
 }

@@ -51,7 +51,7 @@ impl Process {
 
     /// Starts the same command again after the process has exited.
     pub fn start_again(&mut self) -> anyhow::Result<()> {
-        self.child = self.command.spawn().context("cannot start it again")?;
+        self.child = self.command.spawn().context("cannot restart the server")?;
         Ok(())
     }
 
@@ -112,7 +112,7 @@ pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> anyhow::Result<T
         match tokio::time::timeout(Duration::from_secs(5), ask()).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) if began.elapsed() > START_MAX => return Err(error.context(what.to_owned())),
-            Err(_) if began.elapsed() > START_MAX => bail!("{what}: no answer"),
+            Err(_) if began.elapsed() > START_MAX => bail!("{what}: no response"),
             _ => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }

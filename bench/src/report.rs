@@ -61,8 +61,9 @@ impl Report {
     pub fn table(&self) -> String {
         let medians = self.medians();
         let mut text = String::from(
-            "| work | bytes | in flight | system | a second | Seachange is | p50 ms | p99 ms | p99.9 ms | longest gap ms | errors \
-             | CPU s/million, nodes | clients | peak MiB a node |\n|---|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+            "| workload | bytes | in flight | system | per second | Seachange is | p50 ms | p99 ms | p99.9 ms | \
+                 longest gap ms | errors | CPU s/million, nodes | clients | peak MiB per node \
+                 |\n|---|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
         );
         for (row, sample) in &medians {
             let ours = medians.iter().find(|(other, _)| {

@@ -17,7 +17,7 @@ const PROVIDER: &str = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrf
 
 fn file(bytes: &[u8]) -> NamedTempFile {
     let mut file = NamedTempFile::new().expect("a temporary file");
-    file.write_all(bytes).expect("room for it");
+    file.write_all(bytes).expect("writing to the temporary file");
     file
 }
 
@@ -105,7 +105,10 @@ pub fn certificates(bytes: &[u8]) {
             groups: "groups".to_owned(),
         };
         if let Ok(jwts) = Jwts::open(&ENVIRONMENT, rules) {
-            assert!(jwts.read(&text).is_err(), "nobody has signed it");
+            assert!(
+                jwts.read(&text).is_err(),
+                "a token without a valid signature was accepted"
+            );
         }
     }
 }

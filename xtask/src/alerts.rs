@@ -15,7 +15,7 @@ const TESTS: &str = "testing/alerts.yml";
 /// Checks that every rule has a test, and runs the tests if promtool is installed.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let untested = untested(&repository::read(root, RULES)?, &repository::read(root, TESTS)?);
-    ensure!(untested.is_empty(), "{TESTS} does not try {}", untested.join(", "));
+    ensure!(untested.is_empty(), "{TESTS} has no test for {}", untested.join(", "));
     let tried = Command::new("promtool")
         .args(["test", "rules", TESTS])
         .current_dir(root)
@@ -28,7 +28,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
             let status = tried.context("cannot run promtool")?;
             ensure!(
                 status.success(),
-                "the alert rules do not do what {TESTS} says ({status})"
+                "the alert rules failed the tests in {TESTS} ({status})"
             );
             Ok(())
         }

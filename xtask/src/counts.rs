@@ -35,7 +35,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
         _ => bail!("usage: cargo xtask counts [--accept]"),
     };
     let Some(tools) = tools() else {
-        ensure!(!accept, "there is no valgrind to count with: apt-get install valgrind");
+        ensure!(!accept, "valgrind was not found: apt-get install valgrind");
         return skip("counts", "valgrind was not found. Install Debian's package valgrind.");
     };
     let found = Counts {
@@ -44,7 +44,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     };
     if accept {
         fs::write(root.join(NOTED), found.to_text())?;
-        println!("counts: noted in {NOTED}");
+        println!("counts: recorded the baseline in {NOTED}");
         return Ok(());
     }
     let noted = Counts::parse(&repository::read(root, NOTED)?)?;
@@ -93,7 +93,7 @@ impl Counts {
 
 /// Parses a line that consists of a name and a number.
 fn pair(line: &str) -> anyhow::Result<(String, u64)> {
-    let wrong = || format!("{line:?} is no name with a number");
+    let wrong = || format!("expected a name and a number, found {line:?}");
     let (name, number) = line.split_once(' ').with_context(wrong)?;
     Ok((name.to_owned(), number.parse().with_context(wrong)?))
 }
@@ -103,26 +103,28 @@ fn compare(noted: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
     let (mut problems, mut hints) = (Vec::new(), Vec::new());
     for (name, now) in &found.instructions {
         let Some(before) = noted.instructions.get(name) else {
-            problems.push(format!("{name} is not noted: cargo xtask counts --accept"));
+            problems.push(format!("{name} has no baseline: run cargo xtask counts --accept"));
             continue;
         };
         let percent = percent(*before, *now);
-        let differs = format!("{name}: {now} instructions an operation, {before} noted ({percent:+.1} %)");
+        let differs = format!("{name}: {now} instructions per operation, baseline {before} ({percent:+.1} %)");
         if percent > TOLERANCE_PERCENT {
             problems.push(format!(
-                "{differs}; {TOLERANCE_PERCENT} % more is the most: something on the way of a command does more than \
-                 before. `callgrind_annotate {PLACE}/{name}.out` says where. If it has to: cargo xtask counts --accept, \
-                 and the commit says what for"
+                "{differs}; the allowed increase is {TOLERANCE_PERCENT} %. Run `callgrind_annotate \
+                     {PLACE}/{name}.out` to find the additional work on the command path. If it is intended, run \
+                     cargo xtask counts --accept and explain it in the commit message"
             ));
         } else if percent < -TOLERANCE_PERCENT {
-            hints.push(format!("{differs}; so that it stays so: cargo xtask counts --accept"));
+            hints.push(format!(
+                "{differs}; to lock in the improvement, run cargo xtask counts --accept"
+            ));
         }
     }
     let gone = noted
         .instructions
         .keys()
         .filter(|name| !found.instructions.contains_key(*name));
-    problems.extend(gone.map(|name| format!("{name} is noted, but no workload: cargo xtask counts --accept")));
+    problems.extend(gone.map(|name| format!("{name} has a baseline but no workload: run cargo xtask counts --accept")));
     (problems, hints)
 }
 
@@ -136,7 +138,7 @@ fn table(noted: &Counts, found: &Counts) -> String {
         None => format!("{name:<14} {now:>8}\n"),
     };
     let rows: String = found.instructions.iter().map(row).collect();
-    format!("{:<14} {:>8} {:>8}\n{rows}", "an operation", "now", "noted")
+    format!("{:<14} {:>8} {:>8}\n{rows}", "per operation", "now", "baseline")
 }
 
 /// Describes the toolchain and platform on which the counts depend. Returns `None` if valgrind is missing.
@@ -193,7 +195,7 @@ fn count(root: &Path, name: &str) -> anyhow::Result<u64> {
     );
     let mut command = cargo(root);
     done(command.args(["--config", &runner, "--", name]), name)?;
-    let text = fs::read_to_string(&written).with_context(|| format!("{} is not there", written.display()))?;
+    let text = fs::read_to_string(&written).with_context(|| format!("cannot read {}", written.display()))?;
     total(&text).with_context(|| format!("{} has no total, or counted nothing", written.display()))
 }
 

@@ -21,10 +21,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         return skip("dependencies", reason);
     }
     let status = deny(&["check", "bans", "licenses", "sources"]).status()?;
-    ensure!(
-        status.success(),
-        "deny.toml does not allow all that the project depends on ({status})"
-    );
+    ensure!(status.success(), "a dependency violates deny.toml ({status})");
     let fetched = deny(&["fetch", "db"]).output()?;
     if !fetched.status.success() {
         // The only skip that CI allows: its machines cannot reach the database.
@@ -32,9 +29,6 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     let status = deny(&["check", "--disable-fetch", "advisories"]).status()?;
-    ensure!(
-        status.success(),
-        "something that the project depends on has a known fault ({status})"
-    );
+    ensure!(status.success(), "a dependency has a security advisory ({status})");
     Ok(())
 }

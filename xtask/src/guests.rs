@@ -41,9 +41,7 @@ const PROFILE: [&str; 6] = [
     "profile.release.debug=false",
 ];
 const HOW_TO_GET_ONE: &str = "\
-no compiler for wasm32-unknown-unknown is here. Either of these brings one:
-    rustup target add wasm32-unknown-unknown
-    apt-get install --no-install-recommends rustc-web rust-web-src   (Debian, beside rustup's cargo)";
+no compiler for wasm32-unknown-unknown was found. Install one with either of these commands:\n    rustup target add wasm32-unknown-unknown\n    apt-get install --no-install-recommends rustc-web rust-web-src   (Debian, together with rustup's cargo)";
 
 /// Builds the checked-in modules. With `--check`, compares them with a fresh build instead.
 pub fn run(arguments: &[String]) -> anyhow::Result<()> {
@@ -53,14 +51,14 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         [flag] if flag == "--changed" => {
             let root = repository::root();
             let is_same = is_built_from(&root, &sources(&root)?);
-            anyhow::ensure!(!is_same, "nothing has changed since they were built");
+            anyhow::ensure!(!is_same, "the sources have not changed since the modules were built");
             return Ok(());
         }
         _ => bail!("usage: cargo xtask guests [--check | --changed]"),
     };
     let root = repository::root();
     if check && is_built_from(&root, &sources(&root)?) {
-        println!("guests: nothing has changed since they were built");
+        println!("guests: the sources have not changed since the modules were built");
         return Ok(());
     }
     let recorded = fs::read_to_string(root.join(COMPILER_FILE)).unwrap_or_default();
@@ -105,7 +103,8 @@ fn why_skipped(compilers: &[Compiler], recorded: &str) -> String {
     match compilers {
         [] => HOW_TO_GET_ONE.to_owned(),
         [first, ..] => format!(
-            "the kept modules are compared only under the compiler that built them ({COMPILER_FILE}):\n{}\nhere is:\n{}",
+            "the checked-in modules can be compared only with the compiler that built them \
+                 ({COMPILER_FILE}):\n{}\nthis machine has:\n{}",
             indented(recorded),
             indented(&first.record)
         ),
@@ -126,7 +125,7 @@ fn build_all(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
         let kept = root.join(&guest.module);
         let same = fs::read(&kept).is_ok_and(|kept| kept == built);
         fs::write(&kept, &built).with_context(|| format!("cannot write {}", kept.display()))?;
-        let news = if same { "as it was" } else { "new" };
+        let news = if same { "unchanged" } else { "new" };
         println!("guests: {} {} bytes, {news}", guest.module, built.len());
     }
     if let Some(compiler) = compiler {
@@ -134,9 +133,12 @@ fn build_all(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
             .with_context(|| format!("cannot write {COMPILER_FILE}"))?;
         fs::write(root.join(SOURCES_FILE), sources(root)?).with_context(|| format!("cannot write {SOURCES_FILE}"))?;
     }
-    println!("guests: {bytes_total} bytes in all");
+    println!("guests: {bytes_total} bytes in total");
     if bytes_total > KEPT_BYTES_MAX {
-        bail!("the kept modules have {bytes_total} bytes, more than {KEPT_BYTES_MAX}: make them smaller");
+        bail!(
+            "the checked-in modules total {bytes_total} bytes, which exceeds the limit of {KEPT_BYTES_MAX}: make \
+             them smaller"
+        );
     }
     Ok(())
 }
@@ -150,7 +152,7 @@ fn compare(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
         match fs::read(root.join(&guest.module)) {
             Ok(kept) if kept == built => {}
             Ok(_) => problems.push(format!(
-                "{} is not what its source builds to: run `cargo xtask guests` and keep the result",
+                "{} differs from a fresh build: run `cargo xtask guests` and commit the result",
                 guest.module
             )),
             Err(error) => problems.push(format!("{}: {error}: run `cargo xtask guests`", guest.module)),
@@ -184,14 +186,14 @@ impl Guest {
             let manifest: toml::Table = toml::from_str(&repository::read(root, &path)?)
                 .with_context(|| format!("{path} is not the manifest of an application"))?;
             let module = manifest.get("module").and_then(toml::Value::as_str);
-            let module = module.with_context(|| format!("{path} names no `module`"))?;
+            let module = module.with_context(|| format!("{path} has no `module` key"))?;
             let text = format!("apps/{name}/{}", module.replace(".wasm", ".wat"));
             let source = if root.join(format!("apps/{name}/Cargo.toml")).exists() {
                 Source::Package(name.to_owned())
             } else if root.join(&text).exists() {
                 Source::Text(text)
             } else {
-                bail!("apps/{name} holds neither Cargo.toml nor {text}: from what is {module} built?");
+                bail!("apps/{name} contains neither Cargo.toml nor {text}, so {module} cannot be built");
             };
             guests.push(Guest {
                 source,
@@ -208,7 +210,9 @@ impl Guest {
             (Source::Package(_), None) => Ok(None),
             (Source::Text(path), _) => {
                 let module = wat::parse_str(repository::read(root, path)?);
-                module.map(Some).with_context(|| format!("{path} is no module"))
+                module
+                    .map(Some)
+                    .with_context(|| format!("{path} is not a valid module"))
             }
         }
     }
@@ -364,7 +368,7 @@ impl Rustc {
         Ok(Rustc {
             version,
             host: host
-                .with_context(|| format!("{} names no host", path.display()))?
+                .with_context(|| format!("{} does not report a host", path.display()))?
                 .to_owned(),
             sysroot: sysroot.trim().into(),
         })

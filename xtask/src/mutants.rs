@@ -62,7 +62,9 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
         }
         if !applies {
             let name = patch.file_name().unwrap_or_default().to_string_lossy();
-            problems.push(format!("crates/sim/mutants/{name} no longer applies: make it anew"));
+            problems.push(format!(
+                "crates/sim/mutants/{name} no longer applies: regenerate the patch"
+            ));
         }
     }
     Ok(problems)
@@ -100,7 +102,7 @@ fn copy_library(root: &Path, tree: &Path) -> anyhow::Result<()> {
     let told = String::from_utf8(told.stdout)?;
     let mut paths = told.split('"').filter_map(|text| text.strip_suffix("/Cargo.toml"));
     let from = paths.find(|path| path.contains("/openraft-0"));
-    let from = from.context("cargo metadata names no source of openraft")?;
+    let from = from.context("cargo metadata does not list the source of openraft")?;
     let copied = Command::new("cp").arg("-r").arg(from).arg(&to).status()?;
     anyhow::ensure!(copied.success(), "{from} could not be copied to {}", to.display());
     Ok(())
@@ -148,7 +150,7 @@ fn apply(tree: &Path, patch: &Path) -> anyhow::Result<()> {
     let applied = Command::new("git").arg("apply").arg(patch).current_dir(tree).status()?;
     if !applied.success() {
         bail!(
-            "{} no longer applies: make it anew, or delete it if its bug cannot be made any more",
+            "{} no longer applies: regenerate the patch, or delete it if its bug is no longer possible",
             patch.display()
         );
     }

@@ -61,7 +61,7 @@ pub fn report(chore: &str, problems: &[String]) -> anyhow::Result<()> {
     }
     match problems.len() {
         0 => {
-            println!("{chore}: nothing to say");
+            println!("{chore}: no problems found");
             Ok(())
         }
         count => bail!("{chore} found {count} problem{}", if count == 1 { "" } else { "s" }),

@@ -64,7 +64,7 @@ fn check_name(path: &str) -> Option<String> {
         .map(|part| part.strip_suffix(".rs").unwrap_or(part))
         .find(|part| EMPTY_NAMES.contains(part))?;
     Some(format!(
-        "{path}: the name {empty:?} says nothing; name it after what is in it"
+        "{path}: the name {empty:?} is too vague; name it after its contents"
     ))
 }
 
@@ -77,14 +77,15 @@ fn check_lengths(path: &str, text: &str, exemptions: &mut Exemptions) -> Vec<Str
     let lines = source.before_tests().lines().count();
     if lines > exemptions.lines_of_file(path, lines).unwrap_or(FILE_LINES_MAX) {
         problems.push(format!(
-            "{path}: {lines} lines before its tests, more than {FILE_LINES_MAX}: split it by what its parts are about"
+            "{path}: {lines} lines excluding tests, more than {FILE_LINES_MAX}: split the file by topic"
         ));
     }
     for function in source.functions() {
         let allowed = exemptions.lines_of_function(path, &function.name, function.lines);
         if function.lines > allowed.unwrap_or(FUNCTION_LINES_MAX) {
             problems.push(format!(
-                "{path}:{}: function {} has {} lines, more than {FUNCTION_LINES_MAX}: keep the branches, move straight lines out",
+                "{path}:{}: function {} has {} lines, more than {FUNCTION_LINES_MAX}: keep the control flow, and \
+                     move straight-line code into helpers",
                 function.line, function.name, function.lines
             ));
         }
@@ -97,7 +98,7 @@ fn check_private_paths(path: &str, bytes: &[u8]) -> Vec<String> {
     PRIVATE_PATHS
         .iter()
         .filter(named)
-        .map(|private| format!("{path}: names a path under {private}, which exists on one machine only"))
+        .map(|private| format!("{path}: contains a machine-specific path under {private}"))
         .collect()
 }
 
@@ -106,7 +107,7 @@ fn check_architecture(root: &Path, text: &str) -> Vec<String> {
     paths_named(text)
         .into_iter()
         .filter(|path| !root.join(path).exists())
-        .map(|path| format!("ARCHITECTURE.md: names {path}, which does not exist"))
+        .map(|path| format!("ARCHITECTURE.md: refers to {path}, which does not exist"))
         .collect()
 }
 

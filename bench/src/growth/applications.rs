@@ -24,8 +24,8 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
         .filter(|&count| count > 0)
         .collect();
     let columns = format!(
-        "applications | installed in s | idle MiB a node | commands a second | {LATENCIES} | CPU s/million, nodes \
-         | peak MiB a node | on disk MiB a node | restart after SIGKILL s | until all took a command s"
+        "applications | install time s | idle MiB per node | commands per second | {LATENCIES} | CPU s/million, \
+             nodes | peak MiB per node | disk MiB per node | restart after SIGKILL s | until all accept a command s"
     );
     super::head(!measured.is_empty(), &columns);
     for count in measured {

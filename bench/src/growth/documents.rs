@@ -19,8 +19,8 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
         .filter(|&(nodes, documents)| nodes > 0 && documents > 0)
         .collect();
     let columns = format!(
-        "nodes | documents | filled in s | commands a second | {LATENCIES} | CPU s/million, nodes | peak MiB a node \
-         | on disk MiB a node | restart after SIGKILL s"
+        "nodes | documents | load time s | commands per second | {LATENCIES} | CPU s/million, nodes | peak MiB \
+             per node | disk MiB per node | restart after SIGKILL s"
     );
     super::head(!measured.is_empty(), &columns);
     for (nodes, documents) in measured {

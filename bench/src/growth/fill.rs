@@ -27,7 +27,7 @@ pub async fn all_documents(
         tokio::spawn(all(writes, in_flight))
     });
     for writer in writers.collect::<Vec<_>>() {
-        writer.await?.context("filling documents in")?;
+        writer.await?.context("loading the documents")?;
     }
     Ok(())
 }

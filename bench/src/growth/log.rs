@@ -15,8 +15,9 @@ const PART: Duration = Duration::from_secs(5);
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let measured: Vec<_> = arguments.log.iter().copied().filter(|&commands| commands > 0).collect();
     let columns = format!(
-        "commands | entries | of them kept | written in s | commands a second | first {part} s | last {part} s | {LATENCIES} \
-         | CPU s/million, nodes | peak MiB a node | on disk MiB a node | restart after SIGKILL s",
+        "commands | entries | entries retained | write time s | commands per second | first {part} s | last \
+             {part} s | {LATENCIES} | CPU s/million, nodes | peak MiB per node | disk MiB per node | restart after \
+             SIGKILL s",
         part = PART.as_secs(),
     );
     super::head(!measured.is_empty(), &columns);
@@ -75,6 +76,6 @@ fn measure(page: &str, name: &str) -> anyhow::Result<f64> {
     let value = page
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
-        .with_context(|| format!("/metrics without {name}"))?;
+        .with_context(|| format!("/metrics does not contain {name}"))?;
     value.trim().parse().with_context(|| format!("{name} {value:?}"))
 }

@@ -29,7 +29,7 @@ pub async fn through((mut from, mut to): (TcpStream, TcpStream), bytes: u64, pie
     let read = discard(&mut to, &mut vec![0; READ_BYTES]).await?;
     sender.await??;
     if read != bytes {
-        bail!("{read} bytes of {bytes} came over the loopback");
+        bail!("received {read} of {bytes} bytes over the loopback");
     }
     Ok(read)
 }

@@ -28,7 +28,7 @@ pub struct Queue {
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let queue = &arguments.queue;
     let measured: Vec<_> = queue.turns.iter().copied().filter(|&turns| turns > 0).collect();
-    let columns = format!("rows removed | first {PART}, a second | last {PART} | {PART} after SIGKILL");
+    let columns = format!("rows deleted | first {PART}, per second | last {PART} | {PART} after SIGKILL");
     super::head(!measured.is_empty(), &columns);
     for turns in measured {
         let programs = arguments.programs(&queue.queue);

@@ -34,7 +34,7 @@ pub async fn ready(address: &str) -> anyhow::Result<()> {
 /// Waits until the node reports that it is ready.
 pub async fn said_ready(address: &str) -> anyhow::Result<()> {
     let admin = Admin::new(environment::real::environment(), Options::new([address.to_owned()]))?;
-    until("a node that was started again", async || Ok(admin.ready().await?)).await?;
+    until("waiting for the restarted node", async || Ok(admin.ready().await?)).await?;
     Ok(())
 }
 
@@ -44,7 +44,7 @@ pub async fn check(address: &str, documents: u64) -> anyhow::Result<()> {
     let checked = Admin::new(environment::real::environment(), options)?.verify().await?;
     if checked.rows < documents {
         bail!(
-            "{documents} documents were written, and {} rows are there",
+            "{documents} documents were written, but only {} rows exist",
             checked.rows
         );
     }

@@ -60,8 +60,8 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let reads = reads(arguments, &cluster).await.with_context(|| cluster.log_ends())?;
     let events = arguments.events as f64 * arguments.consumers as f64;
     println!(
-        "\n| {} consumers of {} events each, {NODES} nodes | events a second | MB a second in all | bare loopback is \
-         | CPU s, nodes | clients |\n|---|--:|--:|--:|--:|--:|",
+        "\n| {} consumers of {} events each, {NODES} nodes | events per second | total MB per second | bare \
+             loopback is | CPU s, nodes | clients |\n|---|--:|--:|--:|--:|--:|",
         arguments.consumers,
         grouped(arguments.events as f64),
     );
@@ -116,7 +116,7 @@ async fn reads(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Vec<R
         let each = discarded.bytes / arguments.consumers as u64;
         reads.extend([read, discarded]);
         for piece in PIECES {
-            let how = format!("{LOOPBACK}, as many bytes, {} KiB at once", piece >> 10);
+            let how = format!("{LOOPBACK}, same bytes, {} KiB writes", piece >> 10);
             let mut pairs = Vec::new();
             for _ in 0..arguments.consumers {
                 pairs.push(loopback::pair().await?);

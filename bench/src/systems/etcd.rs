@@ -76,15 +76,12 @@ pub async fn leader(urls: &[String], tls: Option<&Tls>) -> anyhow::Result<usize>
     for (number, url) in urls.iter().enumerate() {
         let mut client = Client::connect([url], tls.map(options).transpose()?).await?;
         let status = client.status().await?;
-        let itself = status
-            .header()
-            .context("an answer of etcd without a header")?
-            .member_id();
+        let itself = status.header().context("etcd's response has no header")?.member_id();
         if status.leader() == itself {
             return Ok(number);
         }
     }
-    anyhow::bail!("no node of etcd leads")
+    anyhow::bail!("etcd has no leader")
 }
 
 fn options(tls: &Tls) -> anyhow::Result<ConnectOptions> {

@@ -120,7 +120,7 @@ impl Connection {
                 offset += i64::from((&rest[57..]).get_u32());
                 rest = rest
                     .get(12 + (&rest[8..]).get_u32() as usize..)
-                    .context("a batch is cut off")?;
+                    .context("a batch is truncated")?;
             }
             if offset >= fetched.end {
                 return Ok(bytes);

@@ -261,7 +261,7 @@ impl Connection {
                 Box::pin(client.get(key, None)).await?;
                 Ok(())
             }
-            Connection::Kafka(_) | Connection::Nats(_) => anyhow::bail!("a stream is not read by key"),
+            Connection::Kafka(_) | Connection::Nats(_) => anyhow::bail!("this system does not support reads by key"),
         }
     }
 }

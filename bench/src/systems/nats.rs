@@ -53,7 +53,7 @@ pub async fn start(programs: &Programs, place: &Path, nodes: &mut Vec<Process>, 
         let stream = context.get_or_create_stream(config).await?;
         let cluster = stream.cached_info().cluster.as_ref().context("no cluster yet")?;
         if cluster.leader.is_none() || cluster.replicas.len() < 2 {
-            bail!("the stream has no leader, or no replicas, yet");
+            bail!("the stream has no leader or too few replicas");
         }
         Ok(())
     })
@@ -76,10 +76,10 @@ pub async fn leader(urls: &[String]) -> anyhow::Result<usize> {
         .cached_info()
         .cluster
         .as_ref()
-        .context("a stream without a cluster")?;
-    let leader = cluster.leader.as_deref().context("a stream without a leader")?;
+        .context("the stream has no cluster information")?;
+    let leader = cluster.leader.as_deref().context("the stream has no leader")?;
     let number = leader.strip_prefix('n').and_then(|number| number.parse().ok());
-    number.with_context(|| format!("a server of the name {leader}"))
+    number.with_context(|| format!("unexpected server name {leader}"))
 }
 
 pub async fn write(context: &Context, key: &str, value: &[u8]) -> anyhow::Result<()> {

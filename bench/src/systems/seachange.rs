@@ -53,11 +53,11 @@ pub(super) async fn start(
         }
         nodes.push(Process::start(serve, &place.join(format!("{number}.log")))?);
         let admin = Admin::new(environment::real::environment(), Options::new([address(ports[number])]))?;
-        until("a node of Seachange", async || Ok(admin.ready().await?)).await?;
+        until("waiting for a Seachange node", async || Ok(admin.ready().await?)).await?;
     }
     let all: Vec<String> = ports[..count].iter().map(|port| address(*port)).collect();
     let admin = Admin::new(environment::real::environment(), Options::new(all.clone()))?;
-    until("all nodes to vote", async || {
+    until("waiting for all nodes to become voters", async || {
         let voters = admin
             .status()
             .await?
@@ -66,7 +66,7 @@ pub(super) async fn start(
             .filter(|member| member.voter)
             .count();
         if voters < count {
-            bail!("{voters} nodes vote");
+            bail!("only {voters} nodes are voters");
         }
         Ok(())
     })
@@ -132,7 +132,7 @@ pub async fn leader(environment: Environment, addresses: &[String]) -> anyhow::R
             return Ok(number);
         }
     }
-    bail!("no node of Seachange leads")
+    bail!("the Seachange cluster has no leader")
 }
 
 impl Connection {

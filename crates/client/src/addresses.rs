@@ -168,7 +168,7 @@ mod tests {
         assert!(addresses.is_doubtful("a:1"));
         assert!(
             !Addresses::new(&["a:1".to_owned()]).is_doubtful("a:1"),
-            "there is no other"
+            "there is no alternative"
         );
     }
 
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(addresses.choose(), "a:1");
         assert!(addresses.follow("b:1", at(1000)));
         addresses.of_no_use("b:1", at(1001));
-        assert!(addresses.follow("b:1", at(1002)), "it may have come to lead since");
+        assert!(addresses.follow("b:1", at(1002)), "it may have become the leader since");
     }
 
     #[test]

@@ -409,7 +409,7 @@ fn check(application: &str, command: &str, payload: &[u8]) -> Result<(), Error> 
     check_names([("application", application), ("command", command)])?;
     if payload.len() > wire::limits::COMMAND_BYTES_MAX {
         let text = format!(
-            "the payload has {} bytes, more than the {} that a command may have: split it",
+            "the payload has {} bytes, which exceeds the limit of {} for a command: split it",
             payload.len(),
             wire::limits::COMMAND_BYTES_MAX
         );
@@ -421,7 +421,7 @@ fn check(application: &str, command: &str, payload: &[u8]) -> Result<(), Error> 
 fn check_names(names: [(&str, &str); 2]) -> Result<(), Error> {
     for (what, name) in names {
         if name.len() > wire::limits::NAME_BYTES_MAX {
-            let text = format!("the name of the {what} has {} bytes: no name has that many", name.len());
+            let text = format!("the {what} name is too long: it has {} bytes", name.len());
             return Err(Error::problem(Code::TooLarge, text));
         }
     }
@@ -432,22 +432,22 @@ fn check_key(key: &[u8]) -> Result<(), Error> {
     if key.len() <= wire::limits::COMMAND_BYTES_MAX {
         return Ok(());
     }
-    let text = format!("the key has {} bytes: no row's key has that many", key.len());
+    let text = format!("the key is too long: it has {} bytes", key.len());
     Err(Error::problem(Code::TooLarge, text))
 }
 
 /// Returns the error for a driver that stopped before the request was sent.
 fn no_task() -> Error {
-    Error::Unavailable("the client's task has ended with its runtime".into())
+    Error::Unavailable("the client's background task stopped because its runtime shut down".into())
 }
 
 /// Returns the error for a driver that stopped after the request may have been sent.
 fn task_ended() -> Error {
-    Error::OutcomeUnknown("the client's task has ended with its runtime".into())
+    Error::OutcomeUnknown("the client's background task stopped because its runtime shut down".into())
 }
 
 fn mismatch() -> Error {
-    Error::OutcomeUnknown("an answer of another kind than the request".into())
+    Error::OutcomeUnknown("the response type does not match the request".into())
 }
 
 fn command_reply(reply: Reply) -> Result<CommandReply, Error> {

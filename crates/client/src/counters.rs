@@ -127,7 +127,7 @@ mod tests {
         };
         let epochs = Epochs::default();
         epochs.heard(&hello(2, 58));
-        assert_eq!(epochs.last(), None, "it was before the first connection");
+        assert_eq!(epochs.last(), None, "that recovery preceded the first connection");
         epochs.heard(&hello(3, 90));
         epochs.heard(&hello(3, 90));
         let (epoch, lost_behind) = (3, 90);

@@ -14,7 +14,7 @@ pub enum Error {
     #[error("{0}")]
     Problem(Box<Problem>),
     /// The server's response could not be parsed.
-    #[error("the answer of {address} cannot be understood: {what}")]
+    #[error("invalid response from {address}: {what}")]
     Unreadable {
         /// The address of the server.
         address: String,

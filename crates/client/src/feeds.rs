@@ -67,7 +67,7 @@ impl Events {
                 && event.offset != next
             {
                 let (stream, offset) = (&self.stream, event.offset);
-                let what = format!("event {offset} of stream {stream} where {next} was expected");
+                let what = format!("received event {offset} of stream {stream}, but expected {next}");
                 return Err(self.unreadable(what));
             }
             self.next = Some(event.offset + 1);
@@ -373,7 +373,7 @@ async fn next_of<T: DeserializeOwned>(http: &Http, lines: &mut Option<Lines>) ->
             *lines = None;
             Err(Error::Unreadable {
                 address,
-                what: format!("a record: {error}"),
+                what: format!("cannot parse a record: {error}"),
             })
         }
     }

@@ -82,7 +82,7 @@ fn frames_of<E: Debug, F: FnOnce(&mut Vec<u8>) -> Result<(), E>>(said: impl Iter
     let mut all: Vec<Vec<u8>> = said
         .map(|encode| {
             let mut out = Vec::new();
-            encode(&mut out).expect("it is short enough");
+            encode(&mut out).expect("the frame is within the size limit");
             out
         })
         .collect();
@@ -104,9 +104,9 @@ fn check<T: DeserializeOwned + Serialize + Debug>(bytes: &[u8]) -> Result<(), Te
     let (decoded, peak) = peak_bytes(|| serde_json::from_slice::<T>(bytes));
     prop_assert!(peak <= (16 << 10) + 64 * bytes.len(), "{peak} for {}", bytes.len());
     if let Ok(value) = decoded {
-        let again = serde_json::to_vec(&value).expect("it was read");
+        let again = serde_json::to_vec(&value).expect("a parsed value serializes");
         match serde_json::from_slice::<T>(&again) {
-            Ok(twice) => prop_assert_eq!(serde_json::to_vec(&twice).expect("it was read"), again),
+            Ok(twice) => prop_assert_eq!(serde_json::to_vec(&twice).expect("a parsed value serializes"), again),
             Err(error) => prop_assert!(false, "{error}: {}", String::from_utf8_lossy(&again)),
         }
     }
@@ -130,7 +130,7 @@ name = "ledger.transfers"
 "#;
 
 fn plan() -> String {
-    let manifest = wire::Manifest::from_toml(MANIFEST).expect("it is one");
+    let manifest = wire::Manifest::from_toml(MANIFEST).expect("a valid manifest");
     let plan = wire::PlanRequest {
         manifest,
         code: wire::CodeSource::module("ab".repeat(32)),
@@ -148,7 +148,7 @@ fn plan() -> String {
         }),
         verify_data: true,
     };
-    serde_json::to_string(&plan).expect("it can be written")
+    serde_json::to_string(&plan).expect("the plan serializes")
 }
 
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
@@ -219,7 +219,7 @@ proptest! {
         let (decoded, peak) = peak_bytes(|| wire::Manifest::from_toml(&text));
         prop_assert!(peak <= (64 << 10) + 256 * text.len(), "{peak} for {}", text.len());
         if let Ok(manifest) = decoded {
-            check::<wire::Manifest>(&serde_json::to_vec(&manifest).expect("it was read"))?;
+            check::<wire::Manifest>(&serde_json::to_vec(&manifest).expect("a parsed value serializes"))?;
         }
     }
 

@@ -58,7 +58,7 @@ impl Options {
     pub fn check(&self) -> Result<(), Error> {
         if self.addresses.is_empty() {
             return Err(Error::Invalid(
-                "no address of the cluster: give HOST:PORT of one member at least".into(),
+                "no cluster address was given: specify HOST:PORT of at least one member".into(),
             ));
         }
         if self.addresses.len() > limits::ADDRESSES_MAX {
@@ -66,12 +66,12 @@ impl Options {
         }
         if let Some(address) = self.addresses.iter().find(|address| !is_address(address)) {
             return Err(Error::Invalid(format!(
-                "{address:?} is no address: give HOST:PORT, such as 127.0.0.1:7070"
+                "{address:?} is not a valid address: use HOST:PORT, such as 127.0.0.1:7070"
             )));
         }
         if !(1..=limits::IN_FLIGHT_MAX).contains(&self.in_flight_max) {
             return Err(Error::Invalid(format!(
-                "{} requests in flight: give 1 to {}",
+                "a limit of {} requests in flight is out of range: use 1 to {}",
                 self.in_flight_max,
                 limits::IN_FLIGHT_MAX
             )));

@@ -43,7 +43,7 @@ impl Room {
     ) -> Result<Places, Error> {
         let full = |what: String| {
             Error::Unavailable(format!(
-                "{what} were in flight for the whole of {} ms: send fewer at once",
+                "{what} remained in flight for {} ms: send fewer requests at a time",
                 options.deadline.as_millis()
             ))
         };

@@ -43,13 +43,13 @@ pub(crate) fn explained(other: Other, error: io::Error) -> io::Error {
 fn reason(other: Other, error: &Error) -> String {
     let who = other.name();
     match error {
-        Error::InvalidCertificate(why) => format!("{who}'s certificate is refused: {}", of_certificate(why)),
+        Error::InvalidCertificate(why) => format!("{who}'s certificate was rejected: {}", of_certificate(why)),
         Error::NoCertificatesPresented => {
-            format!("{who} has shown no certificate, and this port takes nobody without one")
+            format!("{who} presented no certificate, but this port requires one")
         }
-        Error::AlertReceived(alert) => format!("{who} has refused: {}", of_alert(*alert)),
+        Error::AlertReceived(alert) => format!("{who} rejected the connection: {}", of_alert(*alert)),
         Error::PeerIncompatible(why) => {
-            format!("{who} speaks no version or cipher of TLS that this side knows ({why:?})")
+            format!("{who} has no TLS version or cipher in common with this side ({why:?})")
         }
         other => other.to_string(),
     }
@@ -58,29 +58,34 @@ fn reason(other: Other, error: &Error) -> String {
 fn of_certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "it has expired: make a new one (seachange cert), or look at this machine's clock".to_owned()
+            "it has expired: create a new one (seachange cert), or check this machine's clock".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "it is not good yet: one of the two machines' clocks is wrong".to_owned()
+            "it is not valid yet: check the clocks of both machines".to_owned()
         }
         // A bad signature means that the issuer is a different CA with the same name as a trusted one.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "no authority that is trusted here has issued it: name that one's certificate with --ca".to_owned()
+            "it was not issued by a trusted certificate authority: pass that authority's certificate with --ca"
+                .to_owned()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let presented: Vec<&str> = presented.iter().map(|name| name_in(name)).collect();
             format!(
-                "it is for {}, and not for {}: name the host when the certificate is made (seachange cert create-node --host)",
+                "it is valid for {}, but not for {}: include the host when you create the certificate (seachange \
+                     cert create-node --host)",
                 presented.join(", "),
                 expected.to_str()
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "it is made for another purpose: nodes need one that is good for servers and clients".to_owned()
+            "it was issued for a different purpose: a node's certificate must allow both server and client \
+                 authentication"
+                .to_owned()
         }
         // rustls has no dedicated variant for this error.
         CertificateError::Other(why) if why.to_string().contains("CaUsedAsEndEntity") => {
-            "it is self-signed, or an authority's own: use one that the cluster's authority has issued (seachange cert)"
+            "it is self-signed or a CA certificate: use one that was issued by the cluster's certificate \
+                 authority (seachange cert)"
                 .to_owned()
         }
         other => other.to_string(),
@@ -97,14 +102,16 @@ fn of_alert(alert: AlertDescription) -> String {
     let text = match alert {
         // `DecryptError` means that the remote side trusts a different CA with the same name.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "it does not trust the authority that has issued this side's certificate (--ca)"
+            "it does not trust the certificate authority that issued this side's certificate (--ca)"
         }
-        AlertDescription::CertificateExpired => "this side's certificate has expired or is not good yet, by its clock",
+        AlertDescription::CertificateExpired => {
+            "according to its clock, this side's certificate has expired or is not valid yet"
+        }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "it does not take this side's certificate; its log says why"
+            "it does not accept this side's certificate; see its log for the reason"
         }
         AlertDescription::CertificateRequired => {
-            "it takes nobody without a certificate (--certificate and --certificate-key)"
+            "it requires a client certificate (--certificate and --certificate-key)"
         }
         other => return format!("{other:?}"),
     };

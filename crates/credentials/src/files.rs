@@ -22,7 +22,7 @@ pub enum Error {
         why: String,
     },
     /// A file does not have the expected kind of content.
-    #[error("{} holds no {what}: give a file in PEM or DER{hint}", path.display())]
+    #[error("{} contains no {what}: provide a file in PEM or DER format{hint}", path.display())]
     Holds {
         /// The path of the file.
         path: PathBuf,
@@ -43,10 +43,10 @@ pub enum Error {
     #[error("certificate and key cannot be used: {0}")]
     Unusable(String),
     /// Only one of the certificate and the key was specified.
-    #[error("a certificate and its key go together: give both (--certificate and --certificate-key), or neither")]
+    #[error("a certificate requires its key: specify both --certificate and --certificate-key, or neither")]
     Half,
     /// No trusted certificate authority was specified.
-    #[error("no authority is named whose certificates are taken: give its certificate with --ca")]
+    #[error("no trusted certificate authority is configured: pass its certificate with --ca")]
     NoAuthority,
 }
 
@@ -129,12 +129,12 @@ pub(crate) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
 /// # Errors
 /// Fails if there is no certificate, or if one of them is not a CA certificate.
 pub fn authorities_in(pem: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-    let found = certificates(Path::new("what was sent"), pem)?;
+    let found = certificates(Path::new("the request"), pem)?;
     for certificate in &found {
         let about = Certificate::read(certificate)?;
         if !about.is_authority {
             return Err(Error::Unusable(format!(
-                "the certificate of {} is no authority's",
+                "the certificate of {} is not a CA certificate",
                 about.name
             )));
         }
@@ -156,7 +156,7 @@ const DER_FIRST_BYTE: u8 = 0x30;
 fn holds(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
     let has = |mark: &[u8]| bytes.windows(mark.len()).any(|part| part == mark);
     let hint = if has(b"ENCRYPTED") {
-        "; this key has a password: write it without one (openssl pkey), readable for the node alone"
+        "; this key is encrypted: save it without a password (openssl pkey), in a file that only the node can read"
     } else if what == "certificate" && has(b"PRIVATE KEY") {
         "; this is a private key"
     } else if what == "private key" && has(b"BEGIN CERTIFICATE") {
@@ -175,7 +175,7 @@ fn holds(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
 pub fn read_text(path: &Path) -> Result<String, Error> {
     String::from_utf8(read(path)?).map_err(|_| Error::File {
         path: path.to_path_buf(),
-        why: "it is no text in UTF-8 or UTF-16".to_owned(),
+        why: "it is not UTF-8 or UTF-16 text".to_owned(),
     })
 }
 
@@ -188,7 +188,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let about = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;
     if about.len() > FILE_BYTES_MAX {
         return Err(failed(format!(
-            "it has {} bytes, and {FILE_BYTES_MAX} are the most",
+            "its size of {} bytes exceeds the limit of {FILE_BYTES_MAX}",
             about.len()
         )));
     }

@@ -22,7 +22,7 @@ impl Guarded {
     /// their responses.
     fn may_read(&self) -> io::Result<()> {
         match &self.proof {
-            Some(proof) if !self.keeper.takes(proof) => Err(aborted("its certificate is not taken any more")),
+            Some(proof) if !self.keeper.takes(proof) => Err(aborted("its certificate is no longer accepted")),
             Some(_) | None => Ok(()),
         }
     }
@@ -31,7 +31,7 @@ impl Guarded {
     /// members write to each other constantly.
     fn may_write(&self) -> io::Result<()> {
         match self.proof.is_none() && self.keeper.takes_tls_only() {
-            true => Err(aborted("nothing but TLS is taken any more")),
+            true => Err(aborted("the cluster now requires TLS")),
             false => Ok(()),
         }
     }

@@ -101,7 +101,7 @@ impl Jwts {
     /// # Errors
     /// Returns the reason for the rejection, which is meant for the log. It never contains the token.
     pub fn read(&self, token: &str) -> Result<JwtHolder, String> {
-        let head = decode_header(token).ok_or("it is neither a cluster's token nor a JWT")?;
+        let head = decode_header(token).ok_or("it is neither a cluster token nor a JWT")?;
         let mut validation = Validation::new(head.alg);
         validation.set_issuer(&[&self.rules.issuer]);
         validation.set_audience(&[&self.rules.audience]);
@@ -114,7 +114,7 @@ impl Jwts {
             is_named && key.key.family() == head.alg.family()
         });
         let mut why = format!(
-            "{} holds no key for a JWT that is signed with {:?} by key {:?}",
+            "{} contains no key for a JWT that is signed with {:?} by key {:?}",
             self.rules.keys.display(),
             head.alg,
             head.kid.as_deref().unwrap_or_default()
@@ -122,7 +122,7 @@ impl Jwts {
         for key in fitting {
             match jsonwebtoken::decode::<json::Object>(token, &key.key, &validation) {
                 Ok(read) => return self.holder(&read.claims.0),
-                Err(error) => why = format!("the JWT is not taken: {error}"),
+                Err(error) => why = format!("the JWT is invalid: {error}"),
             }
         }
         Err(why)
@@ -149,12 +149,10 @@ impl Jwts {
         };
         let expires_ms = ms("exp").unwrap_or_default();
         if expires_ms <= now {
-            return Err(format!(
-                "the JWT of {name} has expired, at {expires_ms} ms since the epoch"
-            ));
+            return Err(format!("the JWT of {name} expired at {expires_ms} ms since the epoch"));
         }
         if ms("nbf").is_some_and(|begins| begins > now + AHEAD_MAX.as_millis() as u64) {
-            return Err(format!("the JWT of {name} is not good yet"));
+            return Err(format!("the JWT of {name} is not valid yet"));
         }
         let groups = match claim(claims, groups) {
             Some(Value::String(group)) => BTreeSet::from([group.clone()]),
@@ -184,13 +182,13 @@ impl Jwts {
         });
         match read {
             Ok(Some((bytes, keys))) => {
-                tracing::info!(keys = keys.len(), "the keys of JWTs were read again");
+                tracing::info!(keys = keys.len(), "reloaded the JWT keys");
                 (state.bytes, state.keys, state.trouble) = (bytes, Arc::new(keys), None);
             }
             Ok(None) => state.trouble = None,
             Err(error) if state.trouble.as_ref() == Some(&error) => {}
             Err(error) => {
-                tracing::warn!(%error, "the keys of JWTs cannot be used as they are now: what was read before goes on");
+                tracing::warn!(%error, "cannot reload the JWT keys; continuing with the previous keys");
                 state.trouble = Some(error);
             }
         }
@@ -243,15 +241,15 @@ fn keys_in(path: &Path, bytes: &[u8]) -> Result<Vec<Key>, Error> {
         return Ok(keys);
     }
     let hint = if text.contains("PRIVATE KEY") {
-        "; this is a private key, which only the provider may have"
+        "; this is a private key, which only the identity provider should have"
     } else if text.contains("BEGIN CERTIFICATE") {
-        "; this is a certificate: write the key that it holds (openssl x509 -pubkey -noout)"
+        "; this is a certificate: extract its public key (openssl x509 -pubkey -noout)"
     } else {
-        "; most providers have theirs at the jwks_uri of /.well-known/openid-configuration"
+        "; most providers publish their keys at the jwks_uri in /.well-known/openid-configuration"
     };
     Err(Error::Holds {
         path: path.to_path_buf(),
-        what: "public key of RSA, P-256, P-384 or Ed25519 that signs JWTs",
+        what: "RSA, P-256, P-384 or Ed25519 public key for verifying JWTs",
         hint,
     })
 }

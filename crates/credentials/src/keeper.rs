@@ -32,8 +32,8 @@ const LINGER_MAX: Duration = Duration::from_millis(500);
 const LINGER_BYTES_MAX: u64 = 64 << 10;
 /// The number of TLS sessions that are cached for resumption.
 const SESSIONS_KEPT: usize = 4096;
-const OWN_NOT_TAKEN: &str = "its own certificate would not be taken: it needs one that is good now, for servers and clients, and of an \
-                             authority that is trusted (--ca, seachange tls trust)";
+const OWN_NOT_TAKEN: &str = "its own certificate would be rejected: it needs one that is currently valid, allows server and client \
+     authentication, and was issued by a trusted certificate authority (--ca, seachange tls trust)";
 
 /// The kind of caller that a port accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,7 +172,7 @@ impl Keeper {
                 (state.security, state.now) = (security.clone(), Arc::new(ready));
                 self.generation.fetch_add(1, Ordering::Relaxed);
             }
-            Err(error) => tracing::warn!(%error, "connections cannot be secured as the cluster has it"),
+            Err(error) => tracing::warn!(%error, "cannot apply the cluster's TLS settings"),
         }
     }
 
@@ -183,20 +183,20 @@ impl Keeper {
         let now = self.clock.now();
         let own = self.own();
         let Some(own) = own.filter(|own| own.is_servers) else {
-            return Some("it has no certificate of its own (--certificate)".to_owned());
+            return Some("it has no server certificate (--certificate)".to_owned());
         };
         if let Err(why) = self.peer_names.admit(&own) {
             return Some(why);
         }
         if own.expires_ms <= self.clock.wall_ms() {
-            return Some("its certificate has expired: make a new one (seachange cert create-node)".to_owned());
+            return Some("its certificate has expired: create a new one (seachange cert create-node)".to_owned());
         }
         if security.only_secured
             && !self.takes_tls_only()
             && let Some((client, _)) = self.without_tls().first()
         {
             return Some(format!(
-                "{client} speaks plaintext: give that client --ca, and an https address"
+                "{client} uses plaintext: configure that client with --ca and an https address"
             ));
         }
         let bytes = self.state.lock().bytes.clone();
@@ -205,14 +205,14 @@ impl Keeper {
             Err(error) => return Some(error.to_string()),
         };
         let Ok(passes) = passes(&material, security, &self.clock) else {
-            return Some("no authority would be left that it trusts: add one first".to_owned());
+            return Some("it would have no trusted certificate authority left: add one first".to_owned());
         };
         if !passes(&material.chain) {
             return Some(OWN_NOT_TAKEN.to_owned());
         }
         let client = self.lately.unfit(now, passes)?;
         Some(format!(
-            "{client} has a certificate that would not be taken: give it one that another authority has issued"
+            "the certificate of {client} would be rejected: replace it with one from another certificate authority"
         ))
     }
 
@@ -257,7 +257,7 @@ impl Keeper {
             Purpose::Clients => ready.clients.clone(),
             Purpose::Nodes => ready.nodes.clone(),
         };
-        let config = config.ok_or_else(|| io::Error::other("there is no certificate to show"))?;
+        let config = config.ok_or_else(|| io::Error::other("no server certificate is configured"))?;
         let stream = match TlsAcceptor::from(config).accept(stream).into_fallible().await {
             Ok(stream) => stream,
             Err((error, stream)) => {
@@ -332,7 +332,7 @@ impl Keeper {
     pub async fn connect(&self, stream: Box<dyn Stream>, address: &str) -> io::Result<Box<dyn Stream>> {
         let host = host_of(address);
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            let why = format!("{host:?} is no host name that a certificate could be for");
+            let why = format!("{host:?} is not a valid host name for a certificate");
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
         let connected = TlsConnector::from(self.ready().out.clone()).connect(name, stream).await;
@@ -378,7 +378,7 @@ impl Keeper {
                 let expires = ready.own.as_ref().map_or(0, |own| own.expires_ms);
                 tracing::info!(
                     expires_ms = expires,
-                    "certificates were read again: new connections have them"
+                    "reloaded the certificates; new connections use them"
                 );
                 (state.bytes, state.now, state.trouble) = (bytes, Arc::new(ready), None);
                 self.generation.fetch_add(1, Ordering::Relaxed);
@@ -386,7 +386,7 @@ impl Keeper {
             Ok(None) => state.trouble = None,
             Err(error) if state.trouble.as_ref() == Some(&error) => {}
             Err(error) => {
-                tracing::warn!(%error, "the files of certificates cannot be used as they are now: what was read before goes on");
+                tracing::warn!(%error, "cannot reload the certificate files; continuing with the previous certificates");
                 state.trouble = Some(error);
             }
         }

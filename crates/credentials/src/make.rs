@@ -63,7 +63,7 @@ impl Authority {
         let about = read_all(&found)?;
         if !about.first().is_some_and(|about| about.is_authority) {
             let why = format!(
-                "{} is no authority's certificate: it cannot issue others",
+                "{} is not a CA certificate, so it cannot issue certificates",
                 certificate.display()
             );
             return Err(Error::Unusable(why));
@@ -111,7 +111,7 @@ impl Authority {
         let mut parameters = parameters(name, days, self.now_ms)?;
         for name in groups {
             if name == NODES_GROUP {
-                let why = format!("{NODES_GROUP} is the group of the nodes, and no client belongs to it");
+                let why = format!("the group {NODES_GROUP} is reserved for nodes, so a client cannot belong to it");
                 return Err(Error::Unusable(why));
             }
             parameters.subject_alt_names.push(group(name)?);
@@ -169,7 +169,7 @@ fn parameters(name: &str, days: u32, now_ms: u64) -> Result<CertificateParams, E
 
 fn group(name: &str) -> Result<SanType, Error> {
     let uri = format!("{GROUP_URI}{name}").try_into();
-    let uri = uri.map_err(|_| Error::Unusable(format!("{name:?} can name no group: use ASCII characters")))?;
+    let uri = uri.map_err(|_| Error::Unusable(format!("{name:?} is not a valid group name: use ASCII characters")))?;
     Ok(SanType::URI(uri))
 }
 

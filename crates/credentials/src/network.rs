@@ -66,7 +66,8 @@ impl SecureNetwork {
     async fn secured(&self, address: &str) -> io::Result<Box<dyn Stream>> {
         let Some(keeper) = &self.keeper else {
             if self.token.is_some() && !is_loopback(address) {
-                let why = "a token is sent over TLS only, unless the node is on this machine: name the authority of its certificate with --ca";
+                let why = "a token requires TLS unless the node is on this machine: pass the certificate of the node's \
+                     certificate authority with --ca";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
             }
             return self.inner.connect(address).await;
@@ -105,10 +106,12 @@ impl SecureNetwork {
         if !is_secure {
             return match self.plaintext() {
                 Plaintext::Accepted => Ok((self.while_allowed(stream), None)),
-                Plaintext::Refused => Err(refused("it does not speak TLS, and this node takes no other member")),
+                Plaintext::Refused => Err(refused(
+                    "it does not speak TLS, which this node requires of all members",
+                )),
             };
         }
-        let certificate = certificate.ok_or_else(|| refused("it has shown no certificate"))?;
+        let certificate = certificate.ok_or_else(|| refused("it presented no certificate"))?;
         keeper.peer_names().admit(&certificate).map_err(|why| refused(&why))?;
         let (keeper, names) = (keeper.clone(), certificate.names().cloned().collect());
         Ok((Box::new(Guarded { stream, keeper, proof }), Some(names)))

@@ -26,16 +26,19 @@ impl PeerNames {
         let is_named = || certificate.names().any(|name| self.has(&name.to_ascii_lowercase()));
         if !certificate.is_servers {
             Err(format!(
-                "the certificate of {name:?} is a client's: a node needs one that is good for servers too (seachange cert create-node)"
+                "the certificate of {name:?} is a client certificate: a node needs one that also allows server \
+                     authentication (seachange cert create-node)"
             ))
         } else if self.0.is_empty() && !certificate.is_in_nodes_group() {
             Err(format!(
-                "the certificate of {name:?} is not marked as a node's: make one with seachange cert create-node, or with the \
-                 organisation O={NODES_GROUP}, or name all nodes' certificates with --peer-names"
+                "the certificate of {name:?} is not marked as a node certificate: create one with seachange cert \
+                     create-node or with the organization O={NODES_GROUP}, or list all node certificates in \
+                     --peer-names"
             ))
         } else if !self.0.is_empty() && !is_named() {
             Err(format!(
-                "the certificate of {name:?} has none of the names in --peer-names ({}): add it there if it is a node's",
+                "the certificate of {name:?} has none of the names in --peer-names ({}): add its name if it \
+                     belongs to a node",
                 self.0.join(",")
             ))
         } else {

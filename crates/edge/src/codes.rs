@@ -61,24 +61,24 @@ pub(crate) fn of_submit(error: &SubmitError) -> Refusal {
     match error {
         SubmitError::NotLeader { .. } => Refusal::new(
             Code::NotLeader,
-            "this node does not lead the cluster, and nothing was done: send the request to the leader",
+            "this node is not the leader, so the request had no effect: send it to the leader",
         ),
         SubmitError::OutcomeUnknown(why) => Refusal::new(
             Code::OutcomeUnknown,
             format!(
-                "{why}; the request may have been applied, or may still be: only a request that carries a session and \
-                 sequence can safely be sent again"
+                "{why}; the request may have been applied, or may be applied later: it is safe to retry only if \
+                     it carries a session and sequence number"
             ),
         ),
         SubmitError::Overloaded(why) => Refusal::new(
             Code::Overloaded,
-            format!("{why}; nothing was done: send the request again after a pause"),
+            format!("{why}; the request had no effect: retry after a delay"),
         ),
         SubmitError::TooLarge(why) => Refusal::new(Code::TooLarge, why),
-        SubmitError::DiskFull(_) => Refusal::new(Code::DiskFull, format!("{error}; nothing was done")),
+        SubmitError::DiskFull(_) => Refusal::new(Code::DiskFull, format!("{error}; the request had no effect")),
         SubmitError::Unavailable(why) => Refusal::new(
             Code::Unavailable,
-            format!("{why}; nothing was done: send the request to another node"),
+            format!("{why}; the request had no effect: retry on another node"),
         ),
     }
 }
@@ -87,7 +87,7 @@ pub(crate) fn of_submit(error: &SubmitError) -> Refusal {
 pub(crate) fn wrong_value() -> Refusal {
     Refusal::new(
         Code::Internal,
-        "the read was answered with a value of another kind: please report this",
+        "the read returned a value of an unexpected type: please report this bug",
     )
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn of_read(error: &ReadError) -> Refusal {
     match error {
         ReadError::UnknownApplication(_) => Refusal::new(
             Code::UnknownApplication,
-            format!("{error}: `GET /v1/apps` lists those there are"),
+            format!("{error}: `GET /v1/apps` lists the installed applications"),
         ),
         ReadError::ApplicationRemoved { .. } => Refusal::new(Code::UnknownApplication, error.to_string()),
         ReadError::UnknownTable { application, .. } => Refusal::new(
@@ -114,44 +114,47 @@ pub(crate) fn of_read(error: &ReadError) -> Refusal {
         ),
         ReadError::Damaged(_) => Refusal::new(
             Code::DiskDamaged,
-            format!("{error}; the node stops serving: damage to its state or streams it mends by itself"),
+            format!("{error}; the node stops serving, and repairs damaged state or streams automatically"),
         ),
         ReadError::UnknownSnapshot(why) => Refusal::new(
             Code::UnknownSnapshot,
-            format!("{why}; `POST /v1/snapshots` makes one and lists its files"),
+            format!("{why}; `POST /v1/snapshots` creates a snapshot and lists its files"),
         ),
         ReadError::CopyUnderWay(why) => Refusal::new(
             Code::CopyUnderWay,
-            format!("{why}: wait until it has ended, or copy off another member"),
+            format!("{why}: wait until that copy has finished, or copy from another member"),
         ),
         ReadError::UnknownCopy => Refusal::new(
             Code::UnknownCopy,
-            format!("{error}, any more or yet: `POST /v1/copies` begins one"),
+            format!("{error}; it has ended or was never started: `POST /v1/copies` starts a copy"),
         ),
         ReadError::EntriesPurged { .. } => Refusal::new(
             Code::EntriesPurged,
-            format!("{error}: begin again with a newer snapshot, `POST /v1/copies` names them"),
+            format!("{error}: start again from a newer snapshot; `POST /v1/copies` lists the snapshots"),
         ),
         ReadError::EventVersionUnserved { .. } => Refusal::new(Code::EventVersionUnserved, error.to_string()),
         ReadError::FeedOff { .. } => Refusal::new(
             Code::FeedOff,
-            format!("{error}: `PUT` to this path switches it on, and from then on each of them is"),
+            format!("{error}: send `PUT` to this path to enable the feed, which then records all later changes"),
         ),
         ReadError::ChangesGone { .. } => Refusal::new(
             Code::ChangesGone,
-            format!("{error}: begin again without `from` and `cursor`, with the rows as they are"),
+            format!("{error}: start again without `from` and `cursor` to receive the current rows"),
         ),
         ReadError::EventsTrimmed { start, .. } => Refusal::new(
             Code::EventsTrimmed,
-            format!("{error} for good: read from {start} on, or without `from` for the first event that is there"),
+            format!(
+                "{error}, and cannot be recovered: read from offset {start}, or omit `from` to start at the oldest \
+                 retained event"
+            ),
         )
         .with_first_offset(*start),
         ReadError::Failed(failure) => Refusal::new(of_failure_code(failure.code()), error.to_string()),
         ReadError::Unconfirmed(_) => Refusal::new(
             Code::ReadUnconfirmed,
-            format!("{error}; read again after a pause, or ask with consistency=stale for what this node has"),
+            format!("{error}; retry after a delay, or use consistency=stale to read this node's local state"),
         ),
-        ReadError::Unavailable(_) => Refusal::new(Code::Unavailable, format!("{error}; read at another node")),
+        ReadError::Unavailable(_) => Refusal::new(Code::Unavailable, format!("{error}; retry on another node")),
     }
 }
 
@@ -164,8 +167,8 @@ pub(crate) fn of_failure(failure: &Failure, index: Index) -> Refusal {
 pub(crate) fn session_expired() -> Refusal {
     Refusal::new(
         Code::SessionExpired,
-        "the session is unknown or has forgotten this sequence: the command was not applied now, and whether it was \
-         before cannot be known; look at the state, then go on in a new session",
+        "the session is unknown or no longer retains this sequence number: this attempt was not applied, but an \
+             earlier attempt may have been; check the application's state, then continue in a new session",
     )
 }
 
@@ -188,7 +191,7 @@ pub(crate) fn of_refused(code: &str, reason: &str) -> Refusal {
 pub(crate) fn unexpected(decision: &Decision) -> Refusal {
     Refusal::new(
         Code::Internal,
-        format!("the entry was decided with {decision:?}, which is no answer to it: please report this"),
+        format!("the entry produced the unexpected decision {decision:?}: please report this bug"),
     )
 }
 

@@ -149,8 +149,8 @@ impl Serving {
         Err(Refusal::new(
             Code::Overloaded,
             format!(
-                "this node has {} connections, as many as it may, and nothing was done: send it again after a pause, or to \
-                 another node",
+                "this node has reached its limit of {} connections, so the request had no effect: retry after a \
+                     delay or on another node",
                 self.options.limits.connections_max
             ),
         ))
@@ -194,8 +194,8 @@ pub(crate) async fn serve(
     futures::pin_mut!(closing, has_to_go, served);
     futures::select_biased! {
         () = served => {}
-        () = closing => tracing::debug!(%peer, "connection cut: the node stops"),
-        () = has_to_go => tracing::debug!(%peer, "connection cut: others wait for its place"),
+        () = closing => tracing::debug!(%peer, "connection closed: the node is stopping"),
+        () = has_to_go => tracing::debug!(%peer, "connection closed: other connections are waiting for its slot"),
     }
 }
 
@@ -218,8 +218,7 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: S
     let measures = &serving.observer.measures;
     let ended = match first {
         Ok(Ok((Protocol::Frames | Protocol::Http, _))) if !shown.is_secure && serving.doorkeeper.takes_tls_only() => {
-            let what =
-                "it does not speak TLS, and this node takes nothing else: name its authority to the client (--ca)";
+            let what = "it does not use TLS, which this node requires: give the client the CA certificate (--ca)";
             decline(serving, stream, what).await;
             Err(what.to_owned())
         }
@@ -234,7 +233,8 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: S
             speak_http(serving, Rewound::new(read.to_vec(), stream), shown, place).await
         }
         Ok(Ok((Protocol::Secure, _))) => {
-            let what = "it looks like TLS, which this port does not speak: the node has no certificate (--certificate and --certificate-key)";
+            let what = "it appears to use TLS, which is not enabled on this port: the node has no certificate \
+                 (--certificate and --certificate-key)";
             decline(serving, stream, what).await;
             Err(what.to_owned())
         }
@@ -245,7 +245,7 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: S
         Ok(Ok((Protocol::Nothing, _))) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => {
-            let what = "it did not say in time what it speaks";
+            let what = "it did not send its first bytes in time";
             decline(serving, stream, what).await;
             Err(what.to_owned())
         }
@@ -280,7 +280,9 @@ async fn speak_kafka(
             let secured = secure(serving, keeper, stream, &mut shown).await;
             secured.inspect_err(|reason| serving.doorkeeper.refused_connection(shown.peer, reason))?
         }
-        (credentials::TLS_FIRST_BYTE, None) => return Err("it speaks TLS, and the node has no certificate".to_owned()),
+        (credentials::TLS_FIRST_BYTE, None) => {
+            return Err("the client uses TLS, but the node has no certificate".to_owned());
+        }
         _ => Box::new(stream),
     };
     broker::serve(broker, stream, shown).await
@@ -295,7 +297,7 @@ async fn secure(
 ) -> Result<Box<dyn Stream>, String> {
     let accepting = keeper.accept(Box::new(stream), Purpose::Clients);
     let accepted = timeout(&serving.environment, serving.options.limits.head_time_max, accepting).await;
-    let accepted = accepted.map_err(|_| "the handshake did not end in time".to_owned())?;
+    let accepted = accepted.map_err(|_| "the TLS handshake timed out".to_owned())?;
     let Accepted {
         stream,
         certificate,
@@ -451,7 +453,7 @@ pub(crate) fn last(mut response: Response) -> Response {
 /// Closes the connection with an explanation. The explanation is an HTTP response, because most tools can display one.
 async fn decline(serving: &Serving, stream: Box<dyn Stream>, what: &str) {
     let answer = http::problem::bare(&format!(
-        "this connection is closed because {what}; send HTTP/1.1 or Seachange's client protocol to this port"
+        "this connection was closed because {what}; this port accepts HTTP/1.1 and the Seachange client protocol"
     ));
     say(serving, stream, &answer).await;
 }

@@ -86,7 +86,7 @@ impl std::fmt::Debug for EdgeOptions {
             .field("binary", &self.binary)
             .field("meter", &self.meter)
             .field("is_gateway", &self.is_gateway)
-            .field("entrance", &self.entrance)
+            .field("auth", &self.entrance)
             .field("allowed_hosts", &self.allowed_hosts)
             .finish_non_exhaustive()
     }
@@ -279,7 +279,8 @@ impl Accept {
             tracing::warn!(
                 connections_max,
                 also_since_the_last_line = also,
-                "all places for connections are taken: new ones wait for one; health checks and operators are still answered"
+                "the connection limit is reached: new connections wait for a slot; health checks and operator \
+                     requests are still served"
             );
         }
     }

@@ -152,7 +152,7 @@ impl Doorkeeper {
         let shown = Shown::of(peer);
         if self.requires() {
             let Some(permit) = self.unsigned.take(peer.ip()) else {
-                self.refused_connection(peer, "its host has too many connections that have not signed in");
+                self.refused_connection(peer, "its host has too many unauthenticated connections");
                 return None;
             };
             *shown.unsigned.lock() = Some(permit);
@@ -175,7 +175,8 @@ impl Doorkeeper {
             return Ok(());
         }
         if self.takes_tls_only() {
-            let why = "this node takes nothing but TLS any more, and nothing was done: connect anew over TLS (--ca, or an https address)";
+            let why = "this node now requires TLS, so the request had no effect: reconnect with TLS (--ca, or an https \
+                 address)";
             return Err(Refusal::new(Code::Unauthenticated, why));
         }
         if let Some(keeper) = self.keeper() {
@@ -223,7 +224,7 @@ impl Doorkeeper {
         self.refused
             .credentials(peer, cause, true, TimeMs(self.environment.clock.wall_ms()));
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were refused");
+            tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were rejected");
         }
         not_taken()
     }
@@ -241,7 +242,7 @@ impl Doorkeeper {
             let known = match (TokenText::read(secret), &self.entrance.jwts) {
                 (Some(token), _) => by_token(&catalog, &token, now),
                 (None, Some(jwts)) => by_jwt(jwts, secret),
-                (None, None) => Err("what was shown is no token of a cluster".to_owned()),
+                (None, None) => Err("the bearer token is not a cluster token".to_owned()),
             };
             return known.map(|(caller, expires)| (Some(caller), expires));
         }
@@ -249,14 +250,14 @@ impl Doorkeeper {
             return self.by_ownership(shown, secret).map(|caller| (Some(caller), None));
         }
         // Do not log the header's value: it may be a token without a scheme.
-        Err("the header Authorization is not of the form `Bearer TOKEN`".to_owned())
+        Err("the Authorization header is not of the form `Bearer TOKEN`".to_owned())
     }
 
     /// Authenticates an owner: a local user who can read the member's data directory.
     fn by_ownership(&self, shown: &Shown, secret: &str) -> Result<Caller, Cause> {
         let from = shown.peer.ip().to_canonical();
         if !from.is_loopback() && from != self.address.ip().to_canonical() {
-            return Err("the secret of a data directory was shown from another machine".to_owned());
+            return Err("the owner secret of a data directory was presented from another machine".to_owned());
         }
         // The comparison need not be constant-time, because comparing hashes reveals nothing about the secret.
         match self.entrance.owner == Some(credentials::hash(secret.as_bytes())) {
@@ -264,7 +265,7 @@ impl Doorkeeper {
                 owner: Some(self.cluster.status().node),
                 ..Caller::named(OWNER)
             }),
-            false => Err("what was shown is not the secret of this node's data directory".to_owned()),
+            false => Err("the presented secret is not the owner secret of this node's data directory".to_owned()),
         }
     }
 
@@ -351,7 +352,8 @@ impl Doorkeeper {
             true => Ok(()),
             false => Err(Refusal::new(
                 Code::PermissionDenied,
-                "only whoever can read a member's data directory may do that, on its machine, and nothing was done: seachange access recover --data DIRECTORY",
+                "only a local user who can read a member's data directory may do this, so the request had no \
+                     effect: on that member's machine, run seachange access recover --data DIRECTORY",
             )),
         }
     }
@@ -377,7 +379,7 @@ impl Doorkeeper {
         self.refused
             .credentials(peer, reason, true, TimeMs(self.environment.clock.wall_ms()));
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection was refused");
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection was rejected");
         }
     }
 
@@ -509,9 +511,9 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
     let Some(known) = known_token(catalog, token) else {
         let own = catalog.cluster.id;
         return Err(match token.cluster == own.0 {
-            true => format!("token {id} was revoked, or never made"),
+            true => format!("token {id} was revoked or never existed"),
             false => format!(
-                "token {id} is of cluster {:016x}, and this is {}",
+                "token {id} belongs to cluster {:016x}, but this is cluster {}",
                 token.cluster,
                 own.name()
             ),
@@ -523,7 +525,7 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
 fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
     if let Some(expires) = known.expires.filter(|expires| *expires <= now) {
         return Err(format!(
-            "token {id} of {} has expired, {} s ago by this node's clock",
+            "token {id} of {} expired {} s ago, according to this node's clock",
             known.principal,
             (now.0 - expires.0) / 1000
         ));
@@ -537,12 +539,14 @@ fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<
 
 pub(crate) fn no_right(asker: &Asker, wish: &Wish<'_>) -> Refusal {
     let Some(Caller { name, .. }) = &asker.caller else {
-        let why = "this takes credentials, and none were shown; nothing was done: send a token (Authorization: Bearer TOKEN; on the \
-                   command line --token-file), or connect with a certificate";
+        let why = "this request requires credentials, but none were provided, so it had no effect: send a token \
+             (Authorization: Bearer TOKEN, or --token-file on the command line), or connect with a client certificate";
         return Refusal::new(Code::Unauthenticated, why);
     };
-    let why =
-        format!("{name} has no right to `{wish}`, and nothing was done: ask an administrator of the cluster for it");
+    let why = format!(
+        "{name} does not have the right `{wish}`, so the request had no effect: ask a cluster administrator to \
+             grant it"
+    );
     Refusal::new(Code::PermissionDenied, why)
 }
 
@@ -551,8 +555,9 @@ pub(crate) fn no_right(asker: &Asker, wish: &Wish<'_>) -> Refusal {
 fn not_taken() -> Refusal {
     Refusal::new(
         Code::Unauthenticated,
-        "these credentials are not taken here, and nothing was done: the node's log says why; make a new token (seachange token create), or \
-         check which cluster and authority they are of",
+        "the credentials were rejected, so the request had no effect; the node's log has the reason: create a \
+             new token (seachange token create), or check that the credentials belong to this cluster and a trusted \
+             CA",
     )
 }
 

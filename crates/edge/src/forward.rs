@@ -243,7 +243,7 @@ pub(crate) async fn forward_batch(
         Ok(problem) if is_elsewhere(problem.code) => BatchForwarded::NothingDone(problem.detail),
         Ok(problem) if problem.code.outcome_unknown() => BatchForwarded::Unknown(problem.detail),
         Ok(problem) => BatchForwarded::Refused(Refusal(Box::new(problem))),
-        Err(error) => BatchForwarded::Unknown(format!("the leader's answer could not be read ({error})")),
+        Err(error) => BatchForwarded::Unknown(format!("the leader's response could not be parsed ({error})")),
     }
 }
 
@@ -253,7 +253,7 @@ pub(crate) fn is_elsewhere(code: Code) -> bool {
 }
 
 fn lost(error: &Error) -> String {
-    format!("the leader's answer was lost ({error})")
+    format!("the leader's response was lost ({error})")
 }
 
 /// Classifies the leader's response. Routing errors and unknown outcomes go back to the router, and all other responses
@@ -269,7 +269,7 @@ fn judge(response: HttpResponse) -> Forwarded {
         return Forwarded::NothingDone(problem.detail);
     }
     if problem.code == Code::OutcomeUnknown {
-        return Forwarded::Unknown("the leader did not learn the outcome either".into());
+        return Forwarded::Unknown("the leader could not determine the outcome either".into());
     }
     pass_on(response)
 }

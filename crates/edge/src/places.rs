@@ -187,7 +187,7 @@ mod tests {
     }
 
     fn enter(places: &Arc<Places>) -> Place {
-        let open = places.open().now_or_never().expect("there is room for one more");
+        let open = places.open().now_or_never().expect("another connection may be opened");
         places.enter(open.unwrap())
     }
 

@@ -268,7 +268,7 @@ impl Router {
             }
             Forwarded::Answered(response) => Ok(Some(response)),
             Forwarded::NothingDone(why) => {
-                tracing::debug!(address, why, "the leader did not take a forwarded request");
+                tracing::debug!(address, why, "the leader did not accept a forwarded request");
                 Ok(None)
             }
             Forwarded::Unknown(why) if work.repeatable => {
@@ -392,14 +392,14 @@ impl Router {
         if self.cluster.catalog().cluster.service.is_undecided() {
             return Refusal::new(
                 Code::NoLeader,
-                "it is not decided yet whether this cluster serves or another one that takes over, and nothing was done: send it again after \
-                 a pause; if it stays so, `GET /v1/status` says why",
+                "a takeover is in progress and it is not yet decided which cluster serves, so nothing was done: \
+                     retry after a pause; if this persists, `GET /v1/status` shows why",
             );
         }
         Refusal::new(
             Code::NoLeader,
-            "no leader took the request in time, and nothing was done: a majority of the voters must be up and reach \
-             each other; send it again after a pause, and see `GET /v1/status` for the members",
+            "no leader accepted the request in time, and nothing was done: a majority of the voters must be \
+                 running and able to reach each other; retry after a pause, and see `GET /v1/status` for the members",
         )
     }
 
@@ -407,7 +407,7 @@ impl Router {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.held.clone().try_acquire_many_owned(permits).map_err(|_| {
             codes::of_submit(&SubmitError::Overloaded(
-                "no leader is known, and this node holds as many requests as it may until there is one".into(),
+                "no leader is known, and this node has reached its limit of requests that wait for one".into(),
             ))
         })
     }
@@ -415,13 +415,13 @@ impl Router {
 
 /// Returns the reason why the outcome is unknown for a write that was sent to a leader that has since been replaced.
 pub(crate) fn replaced(leader: NodeId) -> String {
-    format!("node {leader}, which led the cluster, does not answer, and another node leads by now")
+    format!("node {leader}, the former leader, is not responding, and another node is now the leader")
 }
 
 pub(crate) fn too_slow(limit: Duration) -> Refusal {
     let waited = limit.as_secs();
     codes::of_submit(&SubmitError::OutcomeUnknown(format!(
-        "the cluster did not answer within {waited} s"
+        "the cluster did not respond within {waited} s"
     )))
 }
 

@@ -39,7 +39,7 @@ pub(crate) async fn sniff(stream: &mut dyn Stream) -> io::Result<(Protocol, Byte
         if count == 0 {
             let protocol = match read.is_empty() {
                 true => Protocol::Nothing,
-                false => Protocol::Unknown("it ended before its first eight bytes"),
+                false => Protocol::Unknown("it closed before sending eight bytes"),
             };
             return Ok((protocol, read.freeze()));
         }
@@ -60,14 +60,14 @@ pub(crate) fn judge(read: &[u8]) -> Option<Protocol> {
     let family = &MAGIC[..MAGIC.len() - 1];
     if read.len() == MAGIC.len() && read.starts_with(family) {
         return Some(Protocol::Unknown(
-            "it is a form of Seachange's client protocol that this binary does not know",
+            "it uses a version of Seachange's client protocol that this binary does not support",
         ));
     }
     let method = read.split(|byte| *byte == b' ').next().unwrap_or_default();
     let is_method = method.iter().all(|byte| byte.is_ascii_alphabetic() || *byte == b'-');
     if !read.is_empty() && (method.is_empty() || !is_method) {
         return Some(Protocol::Unknown(
-            "it begins neither like an HTTP request nor like Seachange's client protocol",
+            "it does not begin with an HTTP request or with Seachange's client protocol",
         ));
     }
     (read.len() == MAGIC.len()).then_some(Protocol::Http)

@@ -102,7 +102,7 @@ async fn connect(
         let why = match timeout(environment, REROUTE_PAUSE_MAX, connecting).await {
             Ok(Ok(stream)) => return Ok((address.to_owned(), stream)),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "no connection in time".to_owned(),
+            Err(_) => "connection timed out".to_owned(),
         };
         tries += 1;
         if environment.clock.now() >= deadline {
@@ -110,11 +110,12 @@ async fn connect(
                 true => ("is behind this gateway", ""),
                 false => (
                     "has taken over from this one",
-                    "; if it is lost for good, this cluster can serve again (seachange migrate reopen)",
+                    "; if it is permanently lost, this cluster can serve again (seachange migrate reopen)",
                 ),
             };
             let why = format!(
-                "cluster {:016x} {is} and does not answer ({address}: {why}), and nothing was done: send it again once it does{remedy}",
+                "cluster {:016x} {is} and is not responding ({address}: {why}), so nothing was done: retry when \
+                     it is reachable{remedy}",
                 fence.to.0
             );
             return Err(Refusal::new(Code::Unavailable, why));
@@ -137,12 +138,13 @@ pub(crate) async fn pass(
     let Some(fence) = fence else {
         return Err(Refusal::new(
             Code::Unavailable,
-            "two clusters take each other for the one that serves, as they may for a moment, and nothing was done: send it again",
+            "two clusters are temporarily forwarding requests to each other, and nothing was done: retry the \
+                 request",
         ));
     };
     let (address, stream) = connect(environment, fence, is_gateway).await?;
     let lost = |error: hyper::Error| {
-        let why = format!("{address}, which this cluster passes requests on to, gave no answer ({error})");
+        let why = format!("{address}, to which this cluster forwards requests, did not respond ({error})");
         Refusal::new(Code::OutcomeUnknown, why)
     };
     let (mut sender, connection) = http1::handshake::<_, Body>(TokioIo::new(stream)).await.map_err(lost)?;
@@ -163,7 +165,7 @@ pub(crate) async fn pass(
     let answer = match timeout(environment, SUCCESSOR_ANSWER_MAX, sent).await {
         Ok(answer) => answer.map_err(lost)?,
         Err(_) => {
-            let why = format!("{address}, which this cluster passes requests on to, gave no answer in time");
+            let why = format!("{address}, to which this cluster forwards requests, did not respond in time");
             return Err(Refusal::new(Code::OutcomeUnknown, why));
         }
     };
@@ -195,7 +197,7 @@ pub(crate) async fn join(
             match decode(&mut answer).map_err(|error| error.to_string())? {
                 Some(greeted) => break greeted,
                 None if there.read_buf(&mut answer).await.map_err(text)? == 0 => {
-                    return Err("the cluster that has taken over ended the connection".to_owned());
+                    return Err("the cluster that has taken over closed the connection".to_owned());
                 }
                 None => {}
             }

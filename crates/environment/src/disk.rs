@@ -91,7 +91,7 @@ impl dyn Disk {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "{} has {bytes} bytes, more than the {bytes_max} it may have",
+                    "{} has {bytes} bytes, which exceeds the limit of {bytes_max}",
                     path.display()
                 ),
             ));

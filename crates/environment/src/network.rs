@@ -59,7 +59,7 @@ pub trait Network: Send + Sync {
     /// `security`. Returns `None` if all of them could.
     fn stands_against(&self, security: &Security) -> Option<String> {
         let secures = security.only_secured || !security.distrusted.is_empty();
-        secures.then(|| "it has no certificate: give it one (--ca and --certificate) and start it again".to_owned())
+        secures.then(|| "it has no certificate: restart it with --ca and --certificate".to_owned())
     }
     /// Returns the token, if any, that clients on this network send with their requests.
     fn token(&self) -> Option<Arc<str>> {

@@ -108,7 +108,7 @@ mod tests {
         pace.set(100, at(2_000));
         assert_eq!([2_000, 2_500].map(|ms| pace.at(at(ms))), [1_250, 1_750].map(at));
         pace.set(10, at(2_500));
-        assert_eq!(pace.percent(), 100, "it never goes faster than the clock");
+        assert_eq!(pace.percent(), 100, "scaled time never runs faster than real time");
     }
 
     #[test]

@@ -111,7 +111,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         for (name, code) in [("linked in", Code::Native), ("module", wasm)] {
             for commands in [1, 64, 256] {
                 let nanoseconds = measure(&mut host, &manifest, &code, commands);
-                println!("{name:<10} {commands:>4} commands in an entry: {nanoseconds:>8.0} ns a command");
+                println!("{name:<10} {commands:>4} commands per entry: {nanoseconds:>8.0} ns per command");
             }
         }
     })?;

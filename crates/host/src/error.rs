@@ -9,8 +9,8 @@ pub use meter::Error as ModuleError;
 pub enum PrepareError {
     /// The module's bytes do not match the expected digest.
     #[error(
-        "the module's bytes have digest {found} and the change names {expected}: they were damaged or mixed up on the way; \
-         send the module again"
+        "the module has digest {found}, but the change expects {expected}: the upload was corrupted or is a \
+             different module; upload the module again"
     )]
     DigestMismatch {
         /// The digest recorded in the version's `Code`.
@@ -19,7 +19,7 @@ pub enum PrepareError {
         found: Digest,
     },
     /// The module's bytes were not provided.
-    #[error("the bytes of module {module} are not on this node: send the module, then try again")]
+    #[error("module {module} is not on this node: upload the module, then try again")]
     ModuleMissing {
         /// The digest recorded in the version's `Code`.
         module: Digest,
@@ -29,7 +29,8 @@ pub enum PrepareError {
     Module(#[from] ModuleError),
     /// The module requires a version of the fuel meter that this binary does not have.
     #[error(
-        "the change asks for meter {asked} and this binary has meter {}: run a binary on this node that has it",
+        "the change requires meter {asked}, but this binary has meter {}: run a binary that has the required \
+             meter on this node",
         meter::METER
     )]
     UnknownMeter {
@@ -37,7 +38,10 @@ pub enum PrepareError {
         asked: MeterNumber,
     },
     /// The module uses an unsupported ABI version.
-    #[error("the module's abi_version gives {found} and this binary knows {known}: build it with the matching sdk")]
+    #[error(
+        "the module's abi_version returns {found}, but this binary supports {known}: build the module with the \
+         matching SDK"
+    )]
     AbiVersion {
         /// The module's ABI version.
         found: i32,
@@ -45,7 +49,7 @@ pub enum PrepareError {
         known: i32,
     },
     /// The module failed its self-test.
-    #[error("the module was tried and failed: {0}; correct it and send it as a new module")]
+    #[error("the module failed its self-test: {0}; fix it and upload it as a new module")]
     SelfTest(String),
     /// The engine failed to compile the module.
     #[error("the module could not be compiled: {0}; build it with another compiler or setting, or report it")]

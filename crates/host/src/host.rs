@@ -69,7 +69,9 @@ impl Host {
             self.live.insert(manifest.application.clone(), Vec::new());
         }
         let Some(codes) = self.live.get_mut(&manifest.application) else {
-            return Err(CallError::Engine("a map lost what was just put into it".into()));
+            return Err(CallError::Engine(
+                "internal error: a map entry is missing immediately after insertion".into(),
+            ));
         };
         let at = match codes.iter().position(|live| live.is(manifest, code)) {
             Some(at) => at,
@@ -178,8 +180,8 @@ fn not_ready(manifest: &Manifest, code: &Code) -> CallError {
     } = manifest;
     CallError::NotReady(match code {
         Code::Wasm { module, .. } => format!(
-            "version {version} of {application} (module {}) is not ready to run on this node: its module has not arrived, \
-             is being compiled, or could not be made ready",
+            "version {version} of {application} (module {}) is not ready to run on this node: its module has not \
+                 arrived, is being compiled, or could not be prepared",
             module.short()
         ),
         Code::Native => format!(

@@ -20,7 +20,7 @@ fn kept() -> Vec<Vec<u8>> {
             "flights-1/flights",
             "ledger-2/ledger",
         ];
-        let read = |name: &&str| std::fs::read(apps.join(format!("{name}.wasm"))).expect("it is kept");
+        let read = |name: &&str| std::fs::read(apps.join(format!("{name}.wasm"))).expect("the module is checked in");
         names.iter().map(read).collect()
     };
     KEPT.get_or_init(read).clone()

@@ -395,9 +395,9 @@ mod tests {
         assert_eq!(
             misused(apply("stubborn", b"", &mut memory)),
             "no unknown",
-            "also when it went on"
+            "even if the application catches the unwind"
         );
-        assert!(memory.rows.is_empty(), "and then nothing reaches the context any more");
+        assert!(memory.rows.is_empty(), "later host calls do not reach the context");
     }
 
     #[test]

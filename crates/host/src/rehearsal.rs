@@ -149,7 +149,7 @@ impl Rehearser for RehearsalHost {
 
     fn failed(&mut self, change: ChangeId, stop: &Stop) {
         let reason = stop.reason();
-        warn!(%change, reason, "a command could not be rehearsed; this node says nothing of the window");
+        warn!(%change, reason, "cannot rehearse a command; this node will not report this window");
         match stop {
             Stop::Fault(reason) => self.faults.push((change, reason.clone())),
             Stop::Park(_) | Stop::Halt(_) | Stop::Diverged { .. } => {}
@@ -402,7 +402,7 @@ mod tests {
             code: transform::code(),
         };
         let prepared = registry.prepare(&transform.manifest, &transform.code, Some(transform::MODULE));
-        prepared.expect("the kept module runs");
+        prepared.expect("the checked-in module runs");
         let mut host = RehearsalHost::new(NodeId(2), &registry);
         host.open(ChangeId(5), Index(7), &[NodeId(2)].into(), &plan(1));
         let declared = [DeclaredDifference {

@@ -76,7 +76,8 @@ impl Teller {
         };
         let mut admit = || {
             second.admit(time, |left_out| {
-                warn!(%application, "{left_out} lines of the application were left out: it logs more than {LINES_A_SECOND} a second");
+                warn!(%application, "dropped {left_out} log lines of the application: it logs more than {LINES_A_SECOND} lines per \
+                     second");
             })
         };
         for line in told.lines.lines() {

@@ -56,20 +56,19 @@ impl Batch {
     /// Returns the error to send to the producer.
     pub fn take_within(from: &mut Bytes, budget: Budget<'_>) -> Result<Batch, Refusal> {
         if from.get(MAGIC).is_some_and(|magic| *magic < 2) {
-            return Err(
-                Code::UNSUPPORTED_FOR_MESSAGE_FORMAT.because("records are taken in format v2, of Kafka 0.11 and later")
-            );
+            return Err(Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
+                .because("unsupported record format: use format v2 (Kafka 0.11 or later)"));
         }
         let length = LEADER_EPOCH + u32::from_be_bytes(field(from, LENGTH)) as usize;
         if !(RECORDS..=from.len()).contains(&length) || from[MAGIC] != 2 {
-            return Err(Code::CORRUPT_MESSAGE.because("the batch is cut off, or its header is wrong"));
+            return Err(Code::CORRUPT_MESSAGE.because("the batch is truncated or has an invalid header"));
         }
         let bytes = from.split_to(length);
         if crc32c::crc32c(&bytes[ATTRIBUTES..]).to_be_bytes() != field(&bytes, CHECKSUM) {
-            return Err(Code::CORRUPT_MESSAGE.because("the batch's checksum is wrong"));
+            return Err(Code::CORRUPT_MESSAGE.because("the batch's checksum does not match"));
         }
         let [0, attributes @ 0..16] = field(&bytes, ATTRIBUTES) else {
-            return Err(Code::INVALID_RECORD.because("transactions are not supported: leave transactional.id out"));
+            return Err(Code::INVALID_RECORD.because("transactions are not supported: do not set transactional.id"));
         };
         let unpacked = unpack(attributes & COMPRESSION, bytes.slice(RECORDS..), budget)?;
         Ok(Batch { bytes, unpacked })
@@ -246,7 +245,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 }
 
 fn damaged() -> Refusal {
-    Code::INVALID_RECORD.because("a record of the batch has a wrong length, count or offset")
+    Code::INVALID_RECORD.because("a record in the batch has an invalid length, count or offset")
 }
 
 fn put_varint(value: i64, out: &mut Vec<u8>) {

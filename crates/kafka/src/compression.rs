@@ -217,7 +217,7 @@ fn snappy(packed: &[u8], origin: Origin) -> Result<Vec<u8>, Error> {
         let block = rest
             .split_first_chunk()
             .and_then(|(length, rest)| rest.split_at_checked(u32::from_be_bytes(*length) as usize));
-        let (block, behind) = block.ok_or_else(|| corrupt("a block is cut off"))?;
+        let (block, behind) = block.ok_or_else(|| corrupt("a block is truncated"))?;
         add(block)?;
         rest = behind;
     }

@@ -2,7 +2,7 @@
 //!
 //! Partition numbers are decoded as unsigned, so a negative number refers to a partition that does not exist.
 
-#![expect(missing_docs, reason = "the protocol's guide says what each field means")]
+#![expect(missing_docs, reason = "the Kafka protocol guide documents each field")]
 
 use bytes::Bytes;
 use machine::kafka::{Code, Refusal};

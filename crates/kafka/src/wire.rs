@@ -9,16 +9,16 @@ use crate::limits::ELEMENTS_MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The message is truncated.
-    #[error("it is cut off, or a length in it is wrong")]
+    #[error("it is truncated or contains an invalid length")]
     Short,
     /// A string is not UTF-8.
-    #[error("a string in it is not UTF-8")]
+    #[error("it contains a string that is not UTF-8")]
     Text,
     /// The message has more than [`ELEMENTS_MAX`] array elements.
     #[error("its arrays have more than {ELEMENTS_MAX} elements")]
     Elements,
     /// The API key and version are not supported.
-    #[error("version {1} of API {0} is not spoken here: ApiVersions lists those that are")]
+    #[error("version {1} of API {0} is not supported: ApiVersions lists the supported versions")]
     Unsupported(i16, i16),
 }
 

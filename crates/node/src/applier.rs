@@ -184,7 +184,9 @@ impl Applier {
                             self.quarantine.condition().diverged(&reason);
                             End::Stopped
                         }
-                        Err(error) => End::Halted(format!("{reason}; and that could not be noted: {error}")),
+                        Err(error) => {
+                            End::Halted(format!("{reason}; recording the skipped entry also failed: {error}"))
+                        }
                     });
                 }
                 Err(Stop::Park(reason)) => {
@@ -209,7 +211,7 @@ impl Applier {
                 .read(next, last.next(), APPEND_BYTES_MAX)
                 .map_err(|error| error.to_string())?;
             if records.is_empty() {
-                return Err(format!("entry {next} is committed and not in the log"));
+                return Err(format!("entry {next} is committed but is missing from the log"));
             }
             for record in records {
                 next = record.index.next();
@@ -323,7 +325,7 @@ impl Applier {
         let machine = &mut held.machine;
         if index <= machine.applied() {
             // After a restart from an older saved position, Raft delivers some entries again.
-            return Ok(Applied::Unknown(format!("entry {index} was applied before")));
+            return Ok(Applied::Unknown(format!("entry {index} was already applied")));
         }
         if let What::Machine(payload) = &committed.what {
             self.applied_bytes.fetch_add(payload.len() as u64, Ordering::Relaxed);
@@ -543,7 +545,7 @@ impl Applier {
     /// Writes the final checkpoint synchronously. Blocking the apply thread is acceptable during shutdown.
     fn last_checkpoint(&mut self, checkpoints: &Checkpoints) -> Result<(), String> {
         if checkpoints.running {
-            info!("a checkpoint is under way: what came after it will be replayed from the log");
+            info!("a checkpoint is in progress; later entries will be replayed from the log");
             return Ok(());
         }
         match self.begin_checkpoint(false)? {
@@ -609,7 +611,7 @@ struct Wished {
 
 impl Wished {
     fn fail(self) {
-        let nothing = || Trouble::Failed("no entry has been applied here yet".to_owned());
+        let nothing = || Trouble::Failed("this node has not applied any entries yet".to_owned());
         // The requester may have stopped waiting.
         for done in self.snapshots {
             done.send(Err(nothing())).ok();

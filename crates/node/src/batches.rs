@@ -70,7 +70,9 @@ impl Batches {
         let batch = {
             let mut running = self.running.lock();
             if running.waiting.len() >= BATCHES_MAX {
-                return Err(format!("{BATCHES_MAX} batches from other nodes are under way already"));
+                return Err(format!(
+                    "{BATCHES_MAX} batches from other nodes are already in progress"
+                ));
             }
             running.begun += 1;
             let batch = running.begun;
@@ -105,7 +107,7 @@ impl Batches {
     /// # Errors
     /// Fails if the batch is unknown or has expired.
     pub async fn next(&self, batch: u64) -> Result<Part, String> {
-        let unknown = || format!("nothing is known of batch {batch}");
+        let unknown = || format!("batch {batch} is unknown or has expired");
         let waiting = self.running.lock().waiting.remove(&batch);
         let mut waiting = waiting.ok_or_else(unknown)?;
         let mut answers = vec![waiting.answers.recv().await.ok_or_else(unknown)?];
@@ -197,7 +199,7 @@ impl Ahead {
 
     async fn next(&mut self) -> Result<Part, SubmitError> {
         // If this future is cancelled, the replies in flight are lost, so the batch stays in the ended phase.
-        let given_up = SubmitError::OutcomeUnknown("nobody has waited for its answer".to_owned());
+        let given_up = SubmitError::OutcomeUnknown("the wait for the reply was cancelled".to_owned());
         let way = mem::replace(&mut self.way, Way::Ended(given_up));
         let answer = match way {
             Way::Fresh(requests) => self.ask(Kind::Batch, requests).await.map_err(|error| match error {

@@ -57,7 +57,7 @@ impl Codec for Proposed {
             1 => Ok(Proposed::Done(Codec::decode(reader)?)),
             2 => Ok(Proposed::Registered(Codec::decode(reader)?)),
             3 => Ok(Proposed::Refused(Codec::decode(reader)?)),
-            number => Err(reader.unknown("answer to a proposal", u64::from(number))),
+            number => Err(reader.unknown("proposal response", u64::from(number))),
         }
     }
 }
@@ -68,7 +68,9 @@ impl From<Decision> for Proposed {
             Decision::Done { index } | Decision::SessionOpened { index, .. } => Proposed::Done(index),
             Decision::Planned(change) => Proposed::Done(Index(change.0)),
             Decision::Registered(node) => Proposed::Registered(node),
-            Decision::Answered(_) => Proposed::Refused("it is no entry of a node's own".to_owned()),
+            Decision::Answered(_) => {
+                Proposed::Refused("the entry is not one that a node may propose for itself".to_owned())
+            }
             Decision::Refused { reason, .. } => Proposed::Refused(reason),
         }
     }
@@ -108,7 +110,7 @@ impl<T: Codec> Codec for Passed<T> {
             5 => SubmitError::TooLarge(why),
             6 => SubmitError::DiskFull(why),
             7 => SubmitError::Unavailable(why),
-            number => return Err(reader.unknown("answer to what was passed on", u64::from(number))),
+            number => return Err(reader.unknown("response to a forwarded request", u64::from(number))),
         })))
     }
 }
@@ -200,7 +202,7 @@ impl Calls for Answers {
                 Kind::Control => {
                     let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
                     if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
-                        return Err("commands are no control entry".to_owned());
+                        return Err("commands cannot be sent as a control entry".to_owned());
                     }
                     Ok(Passed(self.cluster.propose(entry.body).await).to_bytes())
                 }
@@ -273,7 +275,7 @@ impl Answers {
                 term: view.term,
                 last: view.last,
             }),
-            Role::Follower | Role::Candidate | Role::Learner => Err("this node does not lead".to_owned()),
+            Role::Follower | Role::Candidate | Role::Learner => Err("this node is not the leader".to_owned()),
         }
     }
 
@@ -321,7 +323,7 @@ impl Answers {
     async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, String> {
         let has_notes = self.cluster.catalog().has(Feature::Members);
         if learner && !has_notes {
-            return Err("the cluster must be at level 2 for a member that stays without a vote (--learner)".to_owned());
+            return Err("the cluster must be at level 2 to add a permanent learner (--learner)".to_owned());
         }
         let text = |error: SubmitError| error.to_string();
         let joined = self.leader.propose(&*self.cluster, Body::RegisterNode(register)).await;
@@ -349,7 +351,7 @@ impl Answers {
             return Err(why);
         }
         if let Some(from) = self.upkeep.condition().votes_from() {
-            return Err(format!("it does not vote until it has entry {from} again"));
+            return Err(format!("it cannot vote until it has received entry {from} again"));
         }
         // An empty body requests no further checks. A parked leader sends one, for example.
         let why = match asked {
@@ -358,11 +360,11 @@ impl Answers {
         };
         match why {
             Unfit::Slow { slowness } if !self.fitness.is_faster_than(slowness) => {
-                Err("it is as slow itself".to_owned())
+                Err("it is as slow as the leader".to_owned())
             }
             Unfit::Slow { .. } => Ok(Vec::new()),
             Unfit::OutOfReach => {
-                let leader = self.group.other_leader().ok_or("another node leads")?;
+                let leader = self.group.other_leader().ok_or("the leader has changed")?;
                 Ok(reaches(&self.environment, &self.cluster.catalog(), leader)
                     .await
                     .to_bytes())
@@ -399,7 +401,7 @@ impl Answers {
             true => Ok(outlook(&self.group, &self.cluster.catalog(), plan.as_ref())
                 .await
                 .to_bytes()),
-            false => Err("this node does not lead".to_owned()),
+            false => Err("this node is not the leader".to_owned()),
         }
     }
 
@@ -468,9 +470,12 @@ impl LeaderCalls {
     /// # Errors
     /// Fails if no other node is known to be the leader, or if the leader's address is unknown.
     pub fn address(&self) -> Result<String, String> {
-        let leader = self.group.other_leader().ok_or("no other node is known to lead")?;
+        let leader = self
+            .group
+            .other_leader()
+            .ok_or("no other node is known to be the leader")?;
         match self.peers.address(leader, "") {
-            address if address.is_empty() => Err(format!("node {leader} leads, and it is not known where it is")),
+            address if address.is_empty() => Err(format!("node {leader} is the leader, but its address is unknown")),
             address => Ok(address),
         }
     }

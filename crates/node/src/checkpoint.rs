@@ -81,7 +81,7 @@ pub fn load_members(state: &dyn StateRead) -> Result<Option<MembersRow>, StateEr
     let Some(row) = state.get(NODE_TABLE, MEMBERS_KEY)? else {
         return Ok(None);
     };
-    let unreadable = |error: Error| StateError::Damaged(format!("the row of members cannot be read: {error}"));
+    let unreadable = |error: Error| StateError::Damaged(format!("cannot decode the membership row: {error}"));
     MembersRow::from_bytes(&row.document).map(Some).map_err(unreadable)
 }
 
@@ -106,7 +106,7 @@ fn stored_sum(rows: &dyn StateRead) -> Result<Option<u128>, StateError> {
     let row = rows.get(NODE_TABLE, SUMS_KEY)?;
     row.map(|row| u128::from_bytes(&row.document))
         .transpose()
-        .map_err(|error| StateError::Damaged(format!("the row of sums cannot be read: {error}")))
+        .map_err(|error| StateError::Damaged(format!("cannot decode the checksum row: {error}")))
 }
 
 /// Returns the node-local rows to write together with the rows of a snapshot.
@@ -140,7 +140,7 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<Standing>, RowSums), Troubl
     let applied = standing.as_ref().map(|standing| standing.applied).unwrap_or_default();
     if sums.digested != digest.rows {
         return Err(Trouble::Damaged(format!(
-            "the rows of the state as of entry {applied} sum up to {:032x}, and should to {:032x}",
+            "the state's rows at entry {applied} have checksum {:032x}, expected {:032x}",
             sums.digested, digest.rows
         )));
     }
@@ -155,7 +155,7 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<Standing>, RowSums), Troubl
 pub fn check_system(view: &dyn View, sums: &RowSums) -> Result<(), Trouble> {
     match stored_sum(view)? {
         Some(stored) if stored != sums.system => Err(Trouble::Damaged(format!(
-            "the machine's own rows sum up to {:032x}, and should to {stored:032x}",
+            "the state machine's internal rows have checksum {:032x}, expected {stored:032x}",
             sums.system
         ))),
         Some(_) | None => Ok(()),
@@ -257,7 +257,7 @@ pub fn begin(
 /// also deleted at the next startup.
 pub fn remove(removal: Removal) {
     if let Err(error) = removal.run() {
-        warn!(%error, "trimmed events take up room still: their files could not be removed");
+        warn!(%error, "cannot delete the files of trimmed events; they still use disk space");
     }
 }
 
@@ -309,6 +309,6 @@ impl StateTxn for Rows<'_> {
     }
 
     fn emit(&mut self, _stream: &str, _event: EventView<'_>) {
-        debug_assert!(false, "saving the machine's own rows emits nothing");
+        debug_assert!(false, "saving the state machine's internal rows must not emit events");
     }
 }

@@ -186,7 +186,7 @@ mod tests {
             self.date_ms.load(Ordering::Relaxed)
         }
         fn sleep_until(&self, _: Moment) -> BoxFuture<'static, ()> {
-            unreachable!("nobody sleeps here")
+            unreachable!("these tests do not sleep")
         }
     }
 
@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(clocks.log_time().0, 5_100);
         dial.pass(u64::try_from(CLOCK_KEPT.as_millis()).unwrap());
         clocks.read(NodeId(3), 2_000_000);
-        assert_eq!(clocks.log_time().0, 2_000_000, "what node 2 showed is forgotten");
+        assert_eq!(clocks.log_time().0, 2_000_000, "the reading of node 2 has expired");
     }
 
     #[test]
@@ -256,7 +256,11 @@ mod tests {
         dial.date_ms.store(8_000, Ordering::Relaxed);
         assert_eq!(clocks.log_time().0, 8_000);
         let (clocks, _) = node(&[1], 10);
-        assert_eq!(clocks.log_time().0, 1_000, "nor behind the log");
+        assert_eq!(
+            clocks.log_time().0,
+            1_000,
+            "log time is at least the time of the last entry"
+        );
     }
 
     #[test]

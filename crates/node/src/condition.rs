@@ -116,7 +116,7 @@ impl Condition {
             notes.peers = peers;
         });
         if let Err(error) = noted {
-            tracing::warn!(error, "the members' addresses could not be noted");
+            tracing::warn!(error, "cannot save the members' addresses");
         }
     }
 
@@ -135,7 +135,9 @@ impl Condition {
             Ok(()) => self.end(Ending::Restart(format!(
                 "its data is damaged and must be rebuilt: {reason}"
             ))),
-            Err(error) => self.end(Ending::Stop(format!("{reason}; and that could not be noted: {error}"))),
+            Err(error) => self.end(Ending::Stop(format!(
+                "{reason}; recording the rebuild also failed: {error}"
+            ))),
         }
     }
 
@@ -148,7 +150,7 @@ impl Condition {
         match removed.and_then(|()| self.0.disk.sync_dir(&self.0.data)) {
             Ok(()) => self.damaged(reason),
             Err(error) => self.end(Ending::Stop(format!(
-                "{reason}; and its snapshots could not be removed: {}: {error}",
+                "{reason}; deleting its snapshots also failed: {}: {error}",
                 snapshots.display()
             ))),
         }
@@ -165,16 +167,16 @@ impl Condition {
     /// Reports a corrupt log and stops the node. An operator must decide on a rebuild, because losing acknowledged
     /// entries weakens the guarantees that the other nodes rely on.
     pub fn log_damaged(&self, reason: &str) {
-        error!(reason, "this node's log is damaged: it stops");
+        error!(reason, "this node's log is damaged; stopping");
         self.end(Ending::Stop(format!("{reason}; {}", rebuild_remedy(&self.0.data))));
     }
 
     /// Restarts the node to install a received snapshot.
     pub fn install(&self, index: Index) {
-        info!(%index, "a snapshot has arrived: starting again with it");
+        info!(%index, "received a snapshot; restarting to install it");
         match self.note(|notes| notes.repair = Some(Repair::Install)) {
             Ok(()) => self.end(Ending::Restart(format!(
-                "a snapshot as of entry {index} is to be installed"
+                "a snapshot at entry {index} must be installed"
             ))),
             Err(error) => self.end(Ending::Stop(error)),
         }
@@ -215,7 +217,8 @@ pub fn state_directory(data: &Path, generation: u64) -> PathBuf {
 /// Returns the exit message of a removed node.
 pub fn removal(why: &str, data: &Path) -> String {
     format!(
-        "{why}. Its data stays in {} until somebody deletes it; a node with an empty directory can join again (--join)",
+        "{why}. Its data remains in {} until you delete it; to rejoin, start a node with an empty directory \
+             (--join)",
         data.display()
     )
 }
@@ -241,7 +244,7 @@ fn knows_others(notes: &Notes, me: NodeId) -> bool {
 /// Returns the advice for a corrupt log.
 pub fn rebuild_remedy(data: &Path) -> String {
     format!(
-        "to take everything from the other members, run: seachange rebuild --data {}, then start the node again",
+        "to copy all data from the other members, run: seachange rebuild --data {}, then start the node again",
         data.display()
     )
 }
@@ -255,7 +258,7 @@ pub fn order_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<
     let text = |error: std::io::Error| format!("{}: {error}", data.display());
     let identity = store::format::identity::read(&**disk, data).map_err(|error| unusable(&error))?;
     let Some(identity) = identity else {
-        return Err(format!("{} is no data directory of a node", data.display()));
+        return Err(format!("{} is not a node's data directory", data.display()));
     };
     let _lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
         std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
@@ -264,7 +267,7 @@ pub fn order_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<
     let mut notes = notes::read(&**disk, data).map_err(|error| unusable(&error))?;
     if !knows_others(&notes, identity.node) {
         return Err(format!(
-            "the node in {} knows no other member to take its data from: restore a backup (seachange restore)",
+            "the node in {} knows no other member to rebuild from: restore a backup (seachange restore)",
             data.display()
         ));
     }

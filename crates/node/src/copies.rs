@@ -106,8 +106,8 @@ impl Copies {
         let taken = self.place.lock().take(copy, last, self.environment.clock.now());
         taken.map_err(|since| {
             ReadError::CopyUnderWay(format!(
-                "somebody else has been copying this node's log for {} s, and a node gives one copy at a time; one that is \
-                 asked for nothing any more has ended within half a minute",
+                "another client has been copying this node's log for {} s, and a node serves one copy at a time; \
+                     an idle copy expires within 30 seconds",
                 since.as_secs()
             ))
         })?;

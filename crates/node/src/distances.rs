@@ -54,7 +54,7 @@ impl Distances {
             let round_trip_ms = farthest.as_millis();
             info!(
                 round_trip_ms,
-                percent, "heartbeats and elections take their time by the voters' distance"
+                percent, "scaled heartbeat and election timeouts to the latency between voters"
             );
         }
     }
@@ -108,7 +108,7 @@ mod tests {
             distances.note(NodeId(3), ms(300));
         }
         let voters = || [1, 2].into_iter().map(NodeId);
-        assert_eq!(distances.farthest(voters()), ms(80), "node 3 has no vote");
+        assert_eq!(distances.farthest(voters()), ms(80), "node 3 is not a voter");
         distances.keep_pace(&environment, voters());
         assert_eq!(environment.pace.percent(), 175);
         distances.keep_pace(&environment, [NodeId(1)].into_iter());

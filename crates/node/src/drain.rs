@@ -81,6 +81,6 @@ mod tests {
         assert!(!may_drain(2, 1, &[], &[]));
         assert!(may_drain(5, 1, &[5], &[5]), "a voter is counted once");
         assert!(!may_drain(5, 1, &[4], &[5]));
-        assert!(may_drain(1, 2, &[], &[]), "a learner is in no quorum");
+        assert!(may_drain(1, 2, &[], &[]), "a learner is not part of any quorum");
     }
 }

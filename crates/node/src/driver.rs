@@ -99,7 +99,8 @@ impl Admission {
             bytes,
         };
         if requests > REQUESTS_WAITING_MAX || total > REQUESTS_WAITING_BYTES_MAX {
-            let text = format!("{requests} requests of {total} bytes wait: send fewer at once, or try again");
+            let text =
+                format!("{requests} requests totaling {total} bytes are queued: send fewer at once, or try again");
             return Err(SubmitError::Overloaded(text));
         }
         let (replies, wait) = oneshot::channel();
@@ -264,7 +265,7 @@ async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitEr
     match proposal.outcome().await.map(|(_, applied)| applied) {
         Ok(Applied::Output(Output::Decision(decision))) => Ok(decision),
         Ok(Applied::Output(Output::Replies(_) | Output::Void) | Applied::Nothing | Applied::Unknown(_)) => Err(
-            SubmitError::OutcomeUnknown("the entry was answered as one of another kind".to_owned()),
+            SubmitError::OutcomeUnknown("the control entry produced an unexpected kind of result".to_owned()),
         ),
         Err(error) => Err(submit_error(error, group)),
     }

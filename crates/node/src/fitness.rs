@@ -126,7 +126,7 @@ mod tests {
         };
         assert_eq!(look(1, 2), (false, 4));
         for _ in 1..SLOW_LOOKS {
-            assert_eq!(look(1, 300), (false, 600), "it may pass");
+            assert_eq!(look(1, 300), (false, 600), "the slowness may be temporary");
         }
         assert_eq!(look(150, 1), (true, 300));
         assert!(fitness.is_faster_than(600) && !fitness.is_faster_than(599));
@@ -135,11 +135,11 @@ mod tests {
             ..Synced::default()
         };
         fitness.look(Duration::ZERO, (Synced::default(), stalled));
-        assert_eq!(fitness.slowness(), 4000, "a sync that does not end counts too");
+        assert_eq!(fitness.slowness(), 4000, "an unfinished sync counts too");
         fitness.look(Duration::ZERO, (Synced::default(), Synced::default()));
         assert!(
             !fitness.is_slow() && fitness.slowness() == 0,
-            "a disk that has nothing to do is not slow"
+            "an idle disk is not slow"
         );
     }
 }

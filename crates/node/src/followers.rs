@@ -151,7 +151,7 @@ mod tests {
         assert!(has_caught_up(last, Some(Index(1000 - PROMOTE_LAG_MAX))));
         assert!(!has_caught_up(last, Some(Index(1000 - PROMOTE_LAG_MAX - 1))));
         assert!(has_caught_up(last, Some(Index(2000))));
-        assert!(!has_caught_up(Index(0), None), "nothing is known of it");
+        assert!(!has_caught_up(Index(0), None), "its progress is unknown");
 
         let mut seen = Seen::default();
         let mut look = |matched, after| {
@@ -177,8 +177,16 @@ mod tests {
         let comes = course(at(0, 900), at(2, 700));
         assert_eq!(comes.time_for(600), Some(Duration::from_secs(6)));
         assert_eq!(comes.time_for(0), Some(Duration::ZERO));
-        assert_eq!(course(at(0, 700), at(2, 700)).time_for(600), None, "it stands still");
-        assert_eq!(course(at(0, 700), at(2, 900)).time_for(600), None, "it falls behind");
-        assert_eq!(course(at(0, 700), at(0, 700)).time_for(600), None, "it was seen once");
+        assert_eq!(
+            course(at(0, 700), at(2, 700)).time_for(600),
+            None,
+            "the lag is constant"
+        );
+        assert_eq!(course(at(0, 700), at(2, 900)).time_for(600), None, "the lag is growing");
+        assert_eq!(
+            course(at(0, 700), at(0, 700)).time_for(600),
+            None,
+            "there is only one sample"
+        );
     }
 }

@@ -189,7 +189,8 @@ impl Handle {
         }
         if let Some(needed) = body.needs().filter(|needed| !self.published.catalog().has(*needed)) {
             let reason = format!(
-                "it needs level {} of the cluster, which is at level {}: a node of an earlier release would stop at it",
+                "the request requires level {}, but the cluster is at level {}: a node of an earlier release \
+                     could not apply it",
                 needed.level(),
                 self.published.catalog().cluster.level
             );
@@ -219,7 +220,7 @@ impl Handle {
         }
         if bytes > log_limits::ENTRY_BYTES_MAX {
             let text = format!(
-                "the entry would have {bytes} bytes: {} are the most",
+                "the entry would have {bytes} bytes, which exceeds the limit of {}",
                 log_limits::ENTRY_BYTES_MAX
             );
             return Err(SubmitError::TooLarge(text));
@@ -252,7 +253,8 @@ impl Handle {
         {
             let node = self.published.catalog().node_name(member.node);
             return Some(format!(
-                "{node} is up, and would stop applying for good: give it a newer binary; without it the level is raised once it is gone"
+                "{node} is running and would permanently stop applying entries: upgrade its binary, or stop it \
+                     before raising the level without it"
             ));
         }
         let missing = || {
@@ -271,8 +273,9 @@ impl Handle {
         }
         let node = self.published.catalog().node_name(missing()?);
         Some(format!(
-            "{node} has not said that its binary knows level {level}: start it with this release; or, if it will not come back with \
-             an older one, raise the level without it (seachange level raise --without {node})"
+            "{node} has not confirmed that it supports level {level}: start it with this release; or, if it will \
+                 not return with an older release, raise the level without it (seachange level raise --without \
+                 {node})"
         ))
     }
 
@@ -288,8 +291,8 @@ impl Handle {
         let mut namesakes = nodes.iter().filter(|(_, node)| node.name == newcomer.name);
         let (node, _) = namesakes.find(|(node, _)| is_alive(&members, self.node, **node))?;
         Some(format!(
-            "{}, node {node}, is a member and runs: give the new node another name (--name), or stop that one first if it is to be \
-             replaced",
+            "{}, node {node}, is a running member: give the new node a different name (--name), or stop the \
+                 existing node first to replace it",
             newcomer.name
         ))
     }
@@ -308,7 +311,9 @@ impl Handle {
         let leader = self.group.other_leader().ok_or(nobody)?;
         if !self.published.catalog().has(Feature::Members) {
             return Err(SubmitError::Unavailable(
-                "the leader's release cannot say that: ask the leader itself, or raise the level first".to_owned(),
+                "the leader's release may not support this request: send it directly to the leader, or raise the \
+                     level first"
+                    .to_owned(),
             ));
         }
         let caller = self.leader.caller(leader);
@@ -333,15 +338,14 @@ impl Handle {
         let entry = skip.entry;
         match facts.failed_at {
             Some(at) if at == entry => Ok(()),
-            Some(at) => Err(format!(
-                "the leader's program fails at entry {at}, and not at entry {entry}"
-            )),
+            Some(at) => Err(format!("the leader fails at entry {at}, not at entry {entry}")),
             None if facts.applied >= entry => Err(format!(
-                "the leader has applied entry {entry}: give the nodes whose program fails there the leader's binary"
+                "the leader has applied entry {entry}: install the leader's binary on the nodes that fail at \
+                     this entry"
             )),
             None => Err(format!(
-                "the leader's program has not failed at entry {entry}: an entry is skipped once it has stopped the leader \
-                 twice, so that it stands before it"
+                "the leader has not failed at entry {entry}: an entry can be skipped only after it has stopped \
+                     the leader twice, so that the leader is parked at it"
             )),
         }
     }
@@ -391,7 +395,7 @@ impl Handle {
     async fn piece_here(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
         let segment = snapshots::segment_of(file).ok_or_else(|| {
             ReadError::UnknownSnapshot(format!(
-                "a snapshot has no file {file:?}: take the names that it was listed with"
+                "the snapshot has no file {file:?}: use a name from the snapshot's listing"
             ))
         })?;
         let piece = Piece { index, segment, from };
@@ -420,8 +424,8 @@ fn check_together(requests: &[Request]) -> Result<(), SubmitError> {
     }
     if requests.len() > 1 && (requests.len() > TOGETHER_COMMANDS_MAX || bytes > TOGETHER_BYTES_MAX) {
         return Err(SubmitError::TooLarge(format!(
-            "{} requests of {bytes} bytes do not go into the log together: {TOGETHER_COMMANDS_MAX} of \
-             {TOGETHER_BYTES_MAX} bytes are the most",
+            "a batch of {} requests and {bytes} bytes is too large: the limits are {TOGETHER_COMMANDS_MAX} \
+                 requests and {TOGETHER_BYTES_MAX} bytes",
             requests.len()
         )));
     }
@@ -443,7 +447,7 @@ async fn answered_one(taken: Result<Replies, SubmitError>) -> Result<Reply, Subm
 
 fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
     replies.pop().ok_or_else(|| {
-        SubmitError::OutcomeUnknown("the entry was answered without a reply to the request in it".to_owned())
+        SubmitError::OutcomeUnknown("the entry was applied but produced no reply for the request".to_owned())
     })
 }
 

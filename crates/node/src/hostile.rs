@@ -103,7 +103,7 @@ proptest! {
             prop_assert!(frame.body.len() <= PEER_FRAME_BYTES_MAX);
             frames::put(frame, &mut again);
         }
-        prop_assert!(bytes.starts_with(&again), "what was read is what stands there");
+        prop_assert!(bytes.starts_with(&again), "the decoded frames re-encode to the input");
     }
 
     #[test]

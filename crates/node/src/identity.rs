@@ -33,7 +33,8 @@ pub async fn of(
     let stored = identity::read(&*environment.disk, &config.data).map_err(store)?;
     if let Some(StoredIdentity { level, .. }) = stored.filter(|stored| stored.level > config.level_max) {
         return Err(StartError::Store(format!(
-            "{} holds data of level {level}, and this binary knows levels up to {}: run a newer binary; nothing was changed",
+            "{} contains data of level {level}, but this binary supports levels up to {}: run a newer binary; \
+                 nothing was changed",
             config.data.display(),
             config.level_max
         )));
@@ -91,9 +92,9 @@ fn require_no_log(config: &Config, environment: &Environment) -> Result<(), Star
     match log::exists(&*environment.disk, &config.data.join("log")) {
         Ok(false) => Ok(()),
         Ok(true) => Err(StartError::Store(format!(
-            "{} holds a node's log, but not the file {IDENTITY_FILE} that says whose it is: if a restore into it did not end, \
-             remove it and restore again; otherwise bring that file back, or let the node join as a new member: with an empty \
-             directory (--data) and the peer address of a member (--join)",
+            "{} contains a node's log but no {IDENTITY_FILE} file: if a restore into it was interrupted, remove \
+                 the directory and restore again; otherwise put the file back, or join as a new member with an empty \
+                 directory (--data) and the peer address of a member (--join)",
             config.data.display()
         ))),
         Err(error) => Err(StartError::Store(error.to_string())),
@@ -188,7 +189,7 @@ async fn join(
                 Err(_) if door.called_itself() => return Err(StartError::JoinsItself(address.to_owned())),
                 Err(error) if error == why => {}
                 Err(error) => {
-                    warn!(address, reason = error, "this node could not join yet: asking again");
+                    warn!(address, reason = error, "cannot join the cluster yet; retrying");
                     why = error;
                 }
             }
@@ -241,7 +242,7 @@ async fn ask(
     match Proposed::from_bytes(&answer.body).map_err(|error| error.to_string())? {
         Proposed::Registered(node) => Ok((cluster, node)),
         Proposed::Refused(reason) => Err(reason),
-        Proposed::Done(_) => Err("the cluster gave no node id".to_owned()),
+        Proposed::Done(_) => Err("the cluster did not assign a node id".to_owned()),
     }
 }
 
@@ -258,6 +259,6 @@ async fn ask_on(
         frames::read(stream).await
     };
     let answer = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
-    let answer = answer.map_err(|_| "no answer in time".to_owned())?.map_err(text)?;
+    let answer = answer.map_err(|_| "the request timed out".to_owned())?.map_err(text)?;
     answer.ok_or_else(|| "the connection was closed".to_owned())
 }

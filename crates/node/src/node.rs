@@ -95,15 +95,15 @@ impl Default for UpkeepOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Another process has locked the data directory.
-    #[error("{0} is in use by another process: stop that one, or give this node a directory of its own (--data)")]
+    #[error("{0} is in use by another process: stop that process, or give this node a different directory (--data)")]
     InUse(PathBuf),
     /// An I/O operation failed, or the stored data is unusable.
     #[error("{0}")]
     Store(String),
     /// The data directory belongs to a different cluster from the one to join.
     #[error(
-        "{} belongs to a node of cluster {found}, and the node at {address} (--join) is one of cluster {wanted}: \
-         give this node a directory of its own (--data), or leave --join out to go on with what lies there",
+        "{} belongs to a node of cluster {found}, but the node at {address} (--join) belongs to cluster \
+             {wanted}: give this node a different directory (--data), or omit --join to start with the existing data",
         data.display()
     )]
     OtherCluster {
@@ -118,15 +118,15 @@ pub enum StartError {
     },
     /// The join address is the node's own address.
     #[error(
-        "--join names this node itself ({0}): name the peer address of another member, or leave --join out on the one node that \
-         founds the cluster"
+        "--join refers to this node itself ({0}): specify the peer address of another member, or omit --join on \
+             the node that creates the cluster"
     )]
     JoinsItself(String),
     /// The same node is already running at another address.
     #[error(
-        "{} belongs to node {node}, which runs and answers at {address}: two processes with one identity would lose acknowledged \
-         commands. If this is a copy, give the node an empty directory (--data) and let it join as a new member (--join); if the \
-         node is to move here, stop it there first",
+        "{} belongs to node {node}, which is already running at {address}: two processes with the same identity \
+             would lose acknowledged commands. If this directory is a copy, start with an empty directory (--data) \
+             and join as a new member (--join); to move the node, stop the running process first",
         data.display()
     )]
     RunsElsewhere {
@@ -142,8 +142,8 @@ pub enum StartError {
     Removed(String),
     /// The cluster could not be joined.
     #[error(
-        "could not join the cluster at {address}: {why}; name the peer address of a member that runs (--join): \
-         `seachange status` shows them"
+        "could not join the cluster at {address}: {why}; specify the peer address of a running member (--join): \
+             `seachange status` lists them"
     )]
     Join {
         /// The join address.
@@ -284,7 +284,7 @@ impl Node {
     async fn hand_over(&self) {
         let group = &self.handle.group;
         if group.is_leader() && !hand_over(&self.environment, group, self.handle.node).await {
-            warn!("nobody took leadership over; the others, if there are any, will elect a leader");
+            warn!("no member took over leadership; any remaining members will elect a leader");
         }
     }
 }

@@ -116,7 +116,7 @@ impl Published {
     /// not ready for the change until it restarts.
     pub fn found_unfit(&self, change: ChangeId, why: &str) {
         let reason = format!(
-            "{}; that is a fault of this program and not of the version, which is tried again once the node is started anew",
+            "{}; this is a bug in Seachange, not in the version, which is tried again after the node restarts",
             kept(why)
         );
         self.unfit.lock().entry(change).or_insert(reason);

@@ -106,7 +106,7 @@ impl Quarantine {
             reason: kept(reason),
         };
         if let Err(error) = fault::write(&**self.condition.disk(), self.condition.data(), &fault) {
-            tracing::warn!(%error, "the entry that stops this node could not be noted");
+            tracing::warn!(%error, "cannot record the entry that is stopping this node");
         }
         self.fault = Some(fault);
     }
@@ -123,7 +123,7 @@ impl Quarantine {
         self.fault = None;
         let note = self.condition.data().join(FAULT_FILE);
         if let Err(error) = self.condition.disk().remove_file(&note) {
-            tracing::warn!(%error, "the note of an entry that no longer stops this node could not be removed");
+            tracing::warn!(%error, "cannot delete the failure record of an entry that no longer stops this node");
         }
     }
 }
@@ -145,13 +145,14 @@ fn is_final(fault: &Fault, index: Index) -> bool {
 fn parked(fault: &Fault, index: Index) -> String {
     let Fault { stops, reason, .. } = fault;
     if *stops == SKIPPED {
-        return format!("entry {index} is {reason}, which this node has yet to be sent again");
+        return format!("entry {index} is {reason}, which this node has not received again yet");
     }
     format!(
-        "entry {index} has stopped this node {stops} times, the last time with: {reason}. That is a fault of this program and \
-         not of the application. The node keeps its log and votes, and applies nothing more until it is started with a binary \
-         of another version than {BINARY}; to let this one try again, stop the node, remove the file {FAULT_FILE} from its \
-         data directory, and start it; where all nodes stand here and no binary is mended, `seachange entry skip {index}` has \
-         all of them pass the entry by"
+        "entry {index} has stopped this node {stops} times, most recently with: {reason}. This is a bug in \
+             Seachange, not in the application. The node still replicates the log and votes, but applies no more \
+             entries until it is started with a version other than {BINARY}. To retry with this version, stop the \
+             node, remove the file {FAULT_FILE} from its data directory, and start it. If all nodes are parked at \
+             this entry and no fixed version exists, run `seachange entry skip {index}` to skip the entry on all \
+             nodes"
     )
 }

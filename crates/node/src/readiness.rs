@@ -31,7 +31,7 @@ pub async fn check(handle: &Handle) -> Result<(), String> {
     );
     if startup.await.is_err() {
         return Err(
-            "the node is starting: it has not yet replayed its log and checked which cluster serves".to_owned(),
+            "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
         );
     }
     let (facts, notes) = (published.facts(), condition.notes());

@@ -254,9 +254,9 @@ impl Reader {
             self.applications.end_entry();
             self.converter.end_entry();
             let reason = stop.reason();
-            error!(reason, "this program failed at a read");
+            error!(reason, "internal error during a read");
             Err(ReadError::Unavailable(format!(
-                "this program failed at the read: {reason}"
+                "internal error during the read: {reason}"
             )))
         })
     }
@@ -356,8 +356,8 @@ impl Reader {
         };
         let Some(way) = catalog.way_down(stream, event.version, version) else {
             return Err(unserved(format!(
-                "it was emitted in version {}, and no version of the application that was in force has a downcast from there: \
-                 bring one whose manifest has it, or ask for version {}",
+                "it was emitted in version {}, and no activated version of the application has a downcast from \
+                     that version: deploy a version whose manifest has one, or request version {}",
                 event.version, event.version
             )));
         };

@@ -72,7 +72,7 @@ impl Site {
         let identity = identity::read(disk, data).map_err(|error| unusable(&error))?;
         let identity = identity
             .filter(|identity| identity.node != NodeId(0))
-            .ok_or_else(|| format!("{} is no data directory of a node", data.display()))?;
+            .ok_or_else(|| format!("{} is not a node's data directory", data.display()))?;
         let lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
             std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
             _ => format!("{}: {error}", data.display()),
@@ -80,7 +80,8 @@ impl Site {
         let notes = notes::read(disk, data).map_err(|error| unusable(&error))?;
         if notes.repair.is_some() || notes.votes_from.is_some() {
             return Err(format!(
-                "the node in {} was being rebuilt from the others: it does not hold all that it had confirmed, and is no survivor",
+                "the node in {} was being rebuilt from the other members: it lacks entries that it had \
+                     acknowledged, so it cannot be used for recovery",
                 data.display()
             ));
         }
@@ -191,7 +192,7 @@ pub async fn recover(
     let recovered = match site.identity.cluster == cluster {
         true => force(&site, last, how.with_nonce(environment.chance.next_u64())).await,
         false => Err(format!(
-            "this is a directory of cluster {:016x}, and the plan is for cluster {:016x}",
+            "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
             site.identity.cluster.0, cluster.0
         )),
     };
@@ -241,14 +242,15 @@ pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)
 async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
     if site.identity.node != how.survivor {
         return Err(format!(
-            "this is the directory of node {}, and the plan is for node {}",
+            "this directory belongs to node {}, but the plan is for node {}",
             site.identity.node, how.survivor
         ));
     }
     let last = site.last()?;
     if last != planned {
         return Err(format!(
-            "its log ends with entry {} of term {}, and ended with entry {} of term {} when this was planned: collect and plan again",
+            "its log ends with entry {} of term {}, but ended with entry {} of term {} when the recovery was \
+                 planned: collect and plan again",
             last.0, last.1, planned.0, planned.1
         ));
     }

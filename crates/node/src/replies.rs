@@ -30,7 +30,7 @@ pub async fn deliver(
         // The entry was ordered after a fence, so none of its requests was or will be applied.
         Ok((_, Applied::Output(Output::Void))) => SubmitError::NotLeader { leader: None },
         Ok((_, Applied::Output(Output::Decision(_)) | Applied::Nothing | Applied::Unknown(_))) => {
-            SubmitError::OutcomeUnknown("the entry was answered as one of another kind".to_owned())
+            SubmitError::OutcomeUnknown("the entry produced an unexpected kind of result".to_owned())
         }
         Err(error) => submit_error(error, group),
     };
@@ -46,7 +46,7 @@ fn of_next(replies: &mut impl Iterator<Item = Reply>, count: usize) -> Result<Ve
     match own.len() == count {
         true => Ok(own),
         false => Err(SubmitError::OutcomeUnknown(format!(
-            "the entry was answered with {} replies to {count} requests",
+            "the entry produced {} replies for {count} requests",
             own.len()
         ))),
     }

@@ -26,7 +26,7 @@ use crate::repair::{Bundle, wait_for};
 pub const RESTORE_STAGING: &str = "restoring";
 
 const NO_CATALOG: &str =
-    "the backup has no readable catalog: it is of a cluster that had not begun, or of a later release";
+    "the backup has no readable catalog: it comes from an uninitialized cluster or from a later release";
 
 /// A summary of a completed restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub async fn restore(
     let staged = usize::from(disk.exists(&data.join(RESTORE_STAGING)).map_err(text)?);
     if disk.exists(data).map_err(text)? && disk.list(data).map_err(text)?.len() > staged {
         return Err(format!(
-            "{} is not empty: a restored cluster begins in a directory of its own",
+            "{} is not empty: restore into a new or empty directory",
             data.display()
         ));
     }
@@ -99,7 +99,8 @@ pub async fn restore(
     let absent = streams::missing(disk, &bundle.streams, &header.streams).map_err(|error| error.to_string())?;
     if let Some((stream, segment)) = absent.first() {
         return Err(format!(
-            "the backup in {} is not whole: the segment of stream {stream} from event {} on is missing or damaged",
+            "the backup in {} is incomplete: the segment of stream {stream} that starts at event {} is missing \
+                 or damaged",
             from.display(),
             segment.base
         ));
@@ -171,7 +172,8 @@ fn load(
     reader.rows(take).map_err(|Failure(text)| text)?;
     let (node, level) = founded_as.ok_or(NO_CATALOG)?;
     let alone = BTreeMap::from([(node, String::new())]);
-    let members = lone_voter_record((header.index, header.term), node, alone).ok_or("the backup is as of no entry")?;
+    let members =
+        lone_voter_record((header.index, header.term), node, alone).ok_or("the backup contains no applied entries")?;
     batch.extend(own_rows(&crate::checkpoint::MembersRow(members).to_bytes(), &sums));
     backend.write(batch).map_err(|error| error.to_string())?;
     Ok((node, level, sums))

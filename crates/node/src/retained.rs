@@ -101,8 +101,8 @@ impl Retained {
         let before = std::mem::replace(&mut self.0.purges.lock().held, held);
         match (before, held) {
             (before, held) if before == held => {}
-            (_, Some(held)) => info!(%held, "keeping the log behind this entry, for replay of a change"),
-            (_, None) => info!("keeping nothing more for replay of a change than for other reasons"),
+            (_, Some(held)) => info!(%held, "retaining the log after this entry so that a change can be replayed"),
+            (_, None) => info!("no longer retaining additional data for replay"),
         }
         let kept = self.0.keeper.hold(held);
         self.purge_allowed();
@@ -242,10 +242,10 @@ mod tests {
         assert_eq!(
             choose(&[10], 1000),
             Some(0),
-            "the state as of the switch is not from before it"
+            "a state at the switch does not precede it"
         );
         assert_eq!(choose(&[11, 50], 95), Some(10));
-        assert_eq!(choose(&[11, 50], 94), Some(20), "the later one alone");
+        assert_eq!(choose(&[11, 50], 94), Some(20), "only the later switch fits");
         assert_eq!(choose(&[11, 50], 84), None);
         assert_eq!(super::choose(&[Index(5)], &[(Index(10), 0)], log_bytes, 1000), None);
     }
@@ -282,20 +282,20 @@ mod tests {
             wait_for(move |done| shared.purge(Index(through), term, done))
         };
         let purged = || log.purged().map(|(index, term)| (index.0, term.0));
-        retained.hold(Some(Index(0))).expect("the disk is well");
+        retained.hold(Some(Index(0))).expect("no I/O error");
         purge(20).await.expect("it is held");
         assert_eq!(purged(), None);
-        retained.hold(Some(Index(15))).expect("the disk is well");
+        retained.hold(Some(Index(15))).expect("no I/O error");
         assert_eq!(purged(), Some((15, 2)));
         purge(40).await.expect("some of it is held");
         assert_eq!(purged(), Some((15, 2)));
         assert_eq!(log.first(), Index(16));
-        retained.let_go().expect("the disk is well");
+        retained.let_go().expect("no I/O error");
         assert_eq!(purged(), Some((40, 5)));
         purge(50).await.expect("nothing is held");
         assert_eq!(purged(), Some((50, 6)));
         // A purge beyond the end of the log replaces the whole log, regardless of retention.
-        retained.hold(Some(Index(60))).expect("the disk is well");
+        retained.hold(Some(Index(60))).expect("no I/O error");
         wait_for(|done| retained.purge(Index(200), Term(30), done))
             .await
             .expect("purged");
@@ -303,7 +303,7 @@ mod tests {
         log.shutdown().await;
         let (done, ended) = oneshot::channel();
         retained.purge(Index(210), Term(30), Box::new(|result| drop(done.send(result))));
-        let ended = ended.await.expect("whoever waits hears of it");
+        let ended = ended.await.expect("the callback is called");
         assert!(ended.is_err(), "the log has stopped");
     }
 }

@@ -68,11 +68,11 @@ impl Room {
         if before >= reserve && free < reserve {
             warn!(
                 free,
-                reserve, "the disk is almost full: taking no writes until there is room"
+                reserve, "the disk is almost full: rejecting writes until space is available"
             );
         }
         if before < reserve && free >= reserve {
-            info!(free, reserve, "the disk has room again: taking writes");
+            info!(free, reserve, "disk space is available again: accepting writes");
         }
     }
 
@@ -85,7 +85,10 @@ impl Room {
     pub fn shortage(&self) -> Option<String> {
         let (free, reserve) = (self.free(), self.0.reserve);
         (free < reserve).then(|| {
-            format!("{free} bytes are free on its disk, and {reserve} are kept in reserve: make room, and it goes on by itself")
+            format!(
+                "{free} bytes are free on its disk, and {reserve} are reserved: free some disk space, and it resumes \
+                 automatically"
+            )
         })
     }
 
@@ -97,12 +100,13 @@ impl Room {
         let (free, reserve) = (self.free(), self.0.reserve);
         match purpose {
             Purpose::Work if free < reserve => Err(format!(
-                "{free} bytes are free on the leader's disk, and {reserve} are kept in reserve: make room, and it takes writes \
-                 again by itself; until then a change can be aborted or reverted, and a stream trimmed"
+                "{free} bytes are free on the leader's disk, and {reserve} are reserved: free some disk space, \
+                     and writes resume automatically; until then you can still abort or revert a change, or trim a \
+                     stream"
             )),
             Purpose::Relief if free < self.least() => Err(format!(
-                "{free} bytes are free on the leader's disk, and even what makes room or ends a change needs {}: delete \
-                 something else on that disk, or make it larger",
+                "{free} bytes are free on the leader's disk, but even a request that frees space or ends a \
+                     change needs {}: delete other files on that disk, or enlarge it",
                 self.least()
             )),
             Purpose::Work | Purpose::Relief => Ok(()),
@@ -154,7 +158,11 @@ mod tests {
         plenty.look(0);
         assert_eq!(plenty.check(Purpose::Work), Ok(()));
         let never = Room::new(1000);
-        assert_eq!(never.check(Purpose::Work), Ok(()), "nobody has looked yet");
+        assert_eq!(
+            never.check(Purpose::Work),
+            Ok(()),
+            "the free space has not been measured yet"
+        );
         never.look(499);
         assert!(never.check(Purpose::Work).is_err_and(|text| text.contains("make room")));
         assert!(never.shortage().is_some_and(|text| text.contains("make room")));
@@ -192,6 +200,10 @@ mod tests {
         }
         assert_eq!(in_log(step(Step::Switch, 0)), Purpose::Work);
         assert_eq!(in_log(Body::OpenSession), Purpose::Work);
-        assert_eq!(Purpose::in_log(&[0xff]), Purpose::Work, "nothing that is known here");
+        assert_eq!(
+            Purpose::in_log(&[0xff]),
+            Purpose::Work,
+            "an entry that cannot be decoded"
+        );
     }
 }

@@ -122,7 +122,7 @@ impl Keeper {
         let snapshots = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
         let (newest, wrong) = snapshots.newest()?;
         for error in wrong {
-            warn!(%error, "a snapshot cannot be used and will be made anew");
+            warn!(%error, "a snapshot is unusable and will be recreated");
         }
         // The size only paces the next snapshot, so a failure to read it is not an error.
         let file = newest.as_ref().map(|header| disk.open(&snapshots.path(header.index)));
@@ -216,7 +216,7 @@ impl Keeper {
             shared.disk.remove_file(&path).ok();
         }
         let sums = written?;
-        info!(index = %plan.index, rows = sums.rows, "made a snapshot");
+        info!(index = %plan.index, rows = sums.rows, "created a snapshot");
         let header = Arc::new(header);
         *shared.newest.lock() = Some(header.clone());
         self.retire()?;
@@ -362,7 +362,7 @@ impl Keeper {
                 let known = self.newest().is_some_and(|header| header.streams.contains_key(stream));
                 if !known {
                     return Err(format!(
-                        "the snapshot as of entry {} has no stream {stream:?}",
+                        "the snapshot at entry {} has no stream {stream:?}",
                         piece.index
                     ));
                 }
@@ -435,8 +435,8 @@ mod tests {
                 };
                 assert_eq!(keeper.read(&piece).expect("it can be read"), b"rows");
             }
-            keeper.retire().expect("the disk is well");
-            let left = keeper.directory().list().expect("the disk is well");
+            keeper.retire().expect("no I/O error");
+            let left = keeper.directory().list().expect("no I/O error");
             let old = left.into_iter().map(|index| index.0);
             old.filter(|index| *index <= last - SNAPSHOTS_KEPT as u64)
                 .collect::<Vec<_>>()
@@ -444,8 +444,8 @@ mod tests {
         let at_the_limit: Vec<u64> = (1..=SNAPSHOTS_IN_USE_MAX as u64).collect();
         assert_eq!(left_of(&at_the_limit), at_the_limit);
         let past_it: Vec<u64> = (1..=SNAPSHOTS_IN_USE_MAX as u64 + 1).collect();
-        assert_eq!(left_of(&past_it), past_it[1..], "the oldest goes");
-        assert!(left_of(&[]).is_empty(), "nobody reads them any more");
+        assert_eq!(left_of(&past_it), past_it[1..], "the oldest snapshot is deleted");
+        assert!(left_of(&[]).is_empty(), "the snapshots are no longer being read");
     }
 
     #[tokio::test]
@@ -454,18 +454,18 @@ mod tests {
         let disk = environment::real::environment().disk;
         let keeper = Keeper::open(disk, directory.path(), ClusterId(1)).expect("it opens");
         let left = || {
-            let left = keeper.directory().list().expect("the disk is well");
+            let left = keeper.directory().list().expect("no I/O error");
             left.into_iter().map(|index| index.0).collect::<Vec<_>>()
         };
         for index in 1..=6 {
             std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
         }
-        keeper.hold(Some(Index(2))).expect("the disk is well");
-        keeper.retire().expect("the disk is well");
+        keeper.hold(Some(Index(2))).expect("no I/O error");
+        keeper.retire().expect("no I/O error");
         assert_eq!(left(), [2, 5, 6]);
-        keeper.hold(Some(Index(5))).expect("the disk is well");
+        keeper.hold(Some(Index(5))).expect("no I/O error");
         assert_eq!(left(), [5, 6]);
-        keeper.hold(None).expect("the disk is well");
+        keeper.hold(None).expect("no I/O error");
         assert_eq!(left(), [5, 6], "it is one of the newest");
     }
 

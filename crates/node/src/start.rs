@@ -135,7 +135,7 @@ pub async fn start(
 /// Assembles the context for the background tasks.
 #[expect(
     clippy::too_many_arguments,
-    reason = "all that the start has made comes together here"
+    reason = "this function combines everything that startup has created"
 )]
 fn hands_of(
     config: Config,
@@ -317,9 +317,7 @@ fn run_applier(environment: &Environment, applier: Applier, (orders, orders_in):
             match checkpoint::check_rows(&*backend.view()).and_then(|_| files()) {
                 Ok(()) => condition.broken(reason),
                 // A temporary failure, such as the open file limit, is no reason to discard the data.
-                Err(Trouble::Failed(why)) => {
-                    condition.broken(format!("{reason}; and its rows could not be read: {why}"))
-                }
+                Err(Trouble::Failed(why)) => condition.broken(format!("{reason}; reading its rows also failed: {why}")),
                 Err(Trouble::Damaged(why) | Trouble::LogDamaged(why)) => condition.damaged(&why),
             }
         }

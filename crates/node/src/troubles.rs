@@ -11,8 +11,8 @@ pub fn of(facts: &Facts, twins: &Twins) -> Vec<String> {
     let twice = twins.iter().map(|(node, places)| {
         let places: Vec<&str> = places.iter().map(String::as_str).collect();
         format!(
-            "node {} runs more than once, at {}: its data directory was copied, and acknowledged commands can be lost; stop the \
-             copy at once, and let it join as a new member, with an empty directory",
+            "node {} is running more than once, at {}: its data directory was copied, and acknowledged commands \
+                 can be lost; stop the copy immediately, and add it as a new member with an empty directory",
             facts.catalog.node_name(*node),
             places.join(" and ")
         )
@@ -29,8 +29,8 @@ pub fn of(facts: &Facts, twins: &Twins) -> Vec<String> {
 fn held_up((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String> {
     let row = migration.tables.iter().find_map(|table| table.stuck.as_ref())?;
     Some(format!(
-        "migration {id} from another cluster waits for a row that cannot be taken ({row}): mend what is wrong, and run `seachange migrate \
-         resume {id}`"
+        "migration {id} from another cluster is blocked by a row that cannot be imported ({row}): fix the cause, \
+             and run `seachange migrate resume {id}`"
     ))
 }
 
@@ -45,11 +45,12 @@ pub fn in_doubt(catalog: &Catalog) -> Option<String> {
         .collect();
     let since = match *own == catalog.cluster.id {
         true => "entries were lost",
-        false => "the backup that this cluster began with",
+        false => "the backup from which this cluster was restored",
     };
     Some(format!(
-        "no commands are taken, because another cluster may have taken over since {since}: asked is {}; if that is lost, or this one is to \
-         serve all the same, run `seachange migrate reopen --force`",
+        "commands are not accepted, because another cluster may have taken over since {since}: waiting for a \
+             response from {}; if it is permanently lost, or this cluster should serve regardless, run `seachange \
+             migrate reopen --force`",
         others.join(" and ")
     ))
 }
@@ -62,12 +63,12 @@ fn differing(facts: &Facts) -> Option<String> {
     let (mark, nodes) = (facts.comparison.mark, names(&facts.catalog, &differing));
     Some(match facts.comparison.majority(&facts.catalog.voters) {
         Some(_) => format!(
-            "before entry {mark} the data of {nodes} was not what a majority of the voters holds: a node that finds that out \
-             stops serving and is rebuilt"
+            "before entry {mark}, the data of {nodes} differed from that of a majority of the voters: a node \
+                 that detects this stops serving and is rebuilt"
         ),
         None => format!(
-            "before entry {mark} the data of {nodes} differed, and no majority of the voters says which is right: find out, \
-             and run `seachange rebuild` where it is wrong"
+            "before entry {mark}, the data of {nodes} differed, and no majority of the voters agrees on the \
+                 correct data: determine which nodes are wrong, and run `seachange rebuild` on them"
         ),
     })
 }

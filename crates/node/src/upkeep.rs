@@ -135,7 +135,7 @@ impl Upkeep {
         }
         let catalog = self.0.published.catalog();
         if let Err(error) = self.work("retain look", move || retained.look(&catalog)).await {
-            warn!(error, "what is kept for replay could not be decided");
+            warn!(error, "cannot determine which data to retain for replay");
         }
     }
 
@@ -144,7 +144,7 @@ impl Upkeep {
         let retained = self.0.retained.clone();
         let holds = retained.holds();
         if holds && let Err(error) = self.work("retain none", move || retained.let_go()).await {
-            warn!(error, "what is kept for replay could not be let go of");
+            warn!(error, "cannot release the data retained for replay");
         }
         holds
     }
@@ -179,7 +179,7 @@ impl Upkeep {
         let scanned = self.settle(wait.await)?;
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
-            warn!(error, "the newest snapshot is damaged: making a new one");
+            warn!(error, "the newest snapshot is damaged: creating a new one");
             self.make().await.map_err(Trouble::Failed)?;
             self.check_snapshots().await.map_err(Trouble::Failed)?;
         }
@@ -249,7 +249,7 @@ impl Upkeep {
 
     async fn fetch(&self, offer: Offer) {
         let shared = &*self.0;
-        info!(applied = %shared.published.facts().applied, offered = %offer.index, "this node lags behind the log");
+        info!(applied = %shared.published.facts().applied, offered = %offer.index, "this node needs entries that the leader has purged: fetching a snapshot");
         let hello = hello(shared.cluster, shared.node);
         let fetched = async {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
@@ -260,7 +260,7 @@ impl Upkeep {
         match fetched.await {
             // The leader may have had the entries after all, in which case the node has caught up from the log.
             Ok(header) if header.index <= shared.published.facts().applied => {
-                info!(index = %header.index, "a snapshot has come too late to be of use");
+                info!(index = %header.index, "the fetched snapshot is no longer needed");
                 shared.fetching.store(false, Ordering::Release);
             }
             Ok(header) => shared.condition.install(header.index),

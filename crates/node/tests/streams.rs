@@ -131,7 +131,7 @@ impl World {
                 self.environment.sleep(Duration::from_millis(10)).await;
             }
         });
-        assert!(waited.await.is_ok(), "{what} did not come");
+        assert!(waited.await.is_ok(), "timed out waiting for {what}");
     }
 
     /// Runs `attempt` on whichever member is the leader.
@@ -151,7 +151,7 @@ impl World {
                 self.environment.sleep(Duration::from_millis(20)).await;
             }
         });
-        answered.await.expect("a leader takes it")
+        answered.await.expect("a leader accepts the request")
     }
 
     async fn propose(&self, members: &[&Member], body: Body) -> Decision {
@@ -270,11 +270,11 @@ async fn manual_trim_frees_space_and_persists() {
     assert_eq!(read(&a, 40).await, Ok((40..60).collect()));
     // Nothing else is written, so the trim alone must trigger the checkpoint.
     let gone = |count: usize| world.files("a").len() <= before.len() - count;
-    world.until("the room", || gone(3)).await;
+    world.until("the segments to be deleted", || gone(3)).await;
     let left = world.files("a");
     assert!(
         left.iter().all(|(name, bytes)| before[name] == *bytes),
-        "what is left is as it was"
+        "the remaining segments are unchanged"
     );
     a.stop().await;
 
@@ -407,7 +407,7 @@ async fn snapshot_transfers_trimmed_streams_and_consumers() {
     world.trim(&[&a], 30).await;
     let whole = a.node.upkeep().make().await.expect("a snapshot");
     let first = whole.streams[STREAM].segments[0].base;
-    assert!(first > Offset(0), "what is trimmed is not in it");
+    assert!(first > Offset(0), "the snapshot excludes trimmed segments");
     // The node automatically purges the log that a snapshot replaces, so a joining node needs a snapshot.
     world.tell(&[&a], 60).await;
     let newest = || world.snapshots("a").into_iter().max().unwrap_or_default();
@@ -416,10 +416,13 @@ async fn snapshot_transfers_trimmed_streams_and_consumers() {
     // another snapshot.
     world.trim(&[&a], 100).await;
     let gone = || !world.files("a").contains_key(&format!("{:020}.segment", first.0));
-    world.until("the room", gone).await;
+    world.until("the segment to be deleted", gone).await;
     let b = world.start("b", Some(&a.peer)).await;
     let ending = timeout(&world.environment, PATIENCE, b.node.ended()).await;
-    assert!(matches!(ending, Ok(Ending::Restart(_))), "to install it: {ending:?}");
+    assert!(
+        matches!(ending, Ok(Ending::Restart(_))),
+        "the node restarts to install the snapshot: {ending:?}"
+    );
     b.stop().await;
     let b = world.start("b", None).await;
     world.tell(&[&a, &b], 1).await;
@@ -460,9 +463,11 @@ async fn trim_succeeds_on_full_disk() {
             }
         }
     });
-    full.await.expect("it says so");
+    full.await.expect("the node reports a full disk");
     let before = world.files("a").len();
     assert!(matches!(world.trim(&[&a], 50).await, Decision::Done { .. }));
-    world.until("the room", || world.files("a").len() < before).await;
+    world
+        .until("the segments to be deleted", || world.files("a").len() < before)
+        .await;
     a.stop().await;
 }

@@ -88,8 +88,8 @@ mod tests {
         assert_eq!(gap(0, 90), 50);
         assert_eq!(gap(0, 45), 20);
         assert_eq!(gap(0, 60), 20);
-        assert_eq!(gap(0, 70), 30, "from the last one to the edge");
-        assert_eq!(gap(50, 80), 30, "none inside");
+        assert_eq!(gap(0, 70), 30, "from the last acknowledgement to the end of the window");
+        assert_eq!(gap(50, 80), 30, "a window without acknowledgements");
         assert_eq!(
             seen.count_in(Window {
                 from: ms(10),

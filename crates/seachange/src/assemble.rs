@@ -35,13 +35,13 @@ pub enum Error {
         error: std::io::Error,
     },
     /// The configured TLS files are unusable.
-    #[error("the node cannot speak TLS: {0}; seachange cert show FILE says what a file holds")]
+    #[error("cannot set up TLS: {0}; seachange cert show FILE shows what a file contains")]
     Tls(credentials::Error),
     /// The node cannot verify tokens from the identity provider.
-    #[error("JWTs cannot be checked: {0}")]
+    #[error("cannot verify JWTs: {0}")]
     Jwt(credentials::Error),
     /// The data directory's owner secret cannot be stored.
-    #[error("the secret of the data directory cannot be kept: {0}")]
+    #[error("cannot store the data directory's secret: {0}")]
     Owner(std::io::Error),
     /// The node itself failed to start.
     #[error(transparent)]
@@ -276,7 +276,7 @@ fn secured(config: &Config, environment: Environment) -> Result<(Environment, Op
     if let Some(trouble) = keeper.stands_against(&Security::default()) {
         tracing::warn!(
             trouble,
-            "members that trust no more than its --ca will not take this node"
+            "members that trust only this node's --ca will reject this node"
         );
     }
     let plaintext = match config.is_closed() {

@@ -76,9 +76,8 @@ impl Measured {
     #[must_use]
     pub fn text(&self) -> String {
         format!(
-            "{} commands of {} bytes in {:.0} s, {} in flight over {} connections\n\
-             {} a second, half within {} us, 99 % within {} us, 99.9 % within {} us\n\
-             longest time without an acknowledgement {:.1} ms, errors {}",
+            "{} commands of {} bytes in {:.0} s, {} in flight over {} connections\n{} per second, latency p50 {} \
+                 us, p99 {} us, p99.9 {} us\nlongest time without an acknowledgement {:.1} ms, errors {}",
             output::grouped(self.acknowledged),
             self.bytes,
             self.seconds,
@@ -105,7 +104,7 @@ pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment)
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     output::progress(format!("starting {NODES} nodes"));
     // The directory is deleted after the nodes have stopped.
-    let certificates = tempfile::tempdir().context("cannot make a temporary directory")?;
+    let certificates = tempfile::tempdir().context("cannot create a temporary directory")?;
     let (flags, environment) = match plan.tls {
         true => certify(certificates.path(), NODES, environment.clone())?,
         false => (Vec::new(), environment.clone()),

@@ -74,12 +74,13 @@ pub struct Arguments {
 }
 
 const AFTER_HELP: &str = "\
+\
 Example:
   seachange demo --seconds 10
 
-Exit codes: 0 done; 1 refused or failed; 2 the command line cannot be understood; 3 no node could be reached;
-4 the outcome is unknown: it may have been done; 5 a dry run has warnings; 6 an installation or upgrade is refused, or would be.
-With --json, an error is one JSON object on standard error: code, exit, detail, and remedy if there is one.";
+Exit codes: 0 success; 1 rejected or failed; 2 invalid command line; 3 no node could be reached;
+4 outcome unknown: the operation may have been applied; 5 a dry run has warnings; 6 an installation or upgrade is or would be rejected.
+With --json, an error is one JSON object on standard error, with code, exit, detail and, if there is one, remedy.";
 
 /// The top-level subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -290,8 +291,9 @@ pub fn parse(words: &[OsString], wanted: Wanted) -> Result<Arguments, Exit> {
     let (arguments, asks_for_tls) = parse_in_context(words, wanted)?;
     if asks_for_tls && arguments.credentials.authorities.is_none() {
         let stopped = Stopped::usage(
-            "an address begins with https://, and no authority is named whose certificates are taken; nothing was sent",
-            "Name its certificate with --ca. For a public authority that is the system's file, such as /etc/ssl/certs/ca-certificates.crt.",
+            "an address begins with https://, but no trusted certificate authority is specified; nothing was sent",
+            "Specify its certificate with --ca. For a public certificate authority, use the system's bundle, \
+                 such as /etc/ssl/certs/ca-certificates.crt.",
         );
         output::error(&stopped.into(), wanted.json);
         return Err(Exit::Usage);

@@ -95,7 +95,7 @@ pub enum Error {
         error: std::io::Error,
     },
     /// The configuration file is invalid.
-    #[error("the configuration file {} is refused: {reason}", path.display())]
+    #[error("invalid configuration file {}: {reason}", path.display())]
     File {
         /// Path of the file.
         path: PathBuf,
@@ -103,10 +103,10 @@ pub enum Error {
         reason: String,
     },
     /// The node name is invalid.
-    #[error("the node cannot be named {0:?}: use 1 to 64 of a-z 0-9 - _, a letter first (--name)")]
+    #[error("invalid node name {0:?}: use 1 to 64 characters from a-z 0-9 - _, starting with a letter (--name)")]
     Name(String),
     /// An address is invalid.
-    #[error("--{flag} is refused: {error}")]
+    #[error("invalid --{flag}: {error}")]
     Address {
         /// Name of the flag, without the leading dashes.
         flag: &'static str,
@@ -115,14 +115,15 @@ pub enum Error {
     },
     /// Only some of the required JWT settings are given.
     #[error(
-        "a JWT is checked by the provider's keys, its issuer and its audience: give --jwt-keys, --jwt-issuer and --jwt-audience, or none of them"
+        "JWT validation needs the provider's keys, issuer and audience: specify all of --jwt-keys, --jwt-issuer \
+             and --jwt-audience, or none of them"
     )]
     HalfJwt,
     /// A non-loopback address is used without TLS or `--insecure-network`.
     #[error(
-        "--{flag} {address} would listen beyond this machine, and without TLS whoever reaches the port can read and change \
-         everything: give the node a certificate (--ca and --certificate; seachange cert makes them), listen on 127.0.0.1, or say \
-         --insecure-network if the network is yours alone"
+        "--{flag} {address} is not a loopback address, and without TLS anyone who can reach the port can read \
+             and modify all data: configure a certificate (--ca and --certificate; create them with seachange cert), \
+             listen on 127.0.0.1, or pass --insecure-network if the network is trusted"
     )]
     BeyondLoopback {
         /// Name of the flag, without the leading dashes.
@@ -132,8 +133,8 @@ pub enum Error {
     },
     /// The node listens on a wildcard address, and has no advertised address.
     #[error(
-        "--{flag} {address} stands for every address of this machine, so others cannot be told to connect to it: \
-         name the one they reach with --advertise-{flag} HOST:PORT"
+        "--{flag} {address} is a wildcard address, which cannot be advertised to other machines: specify a \
+             reachable address with --advertise-{flag} HOST:PORT"
     )]
     NoAdvertisedAddress {
         /// Name of the flag, without the leading dashes.
@@ -142,16 +143,19 @@ pub enum Error {
         address: Address,
     },
     /// A name in `--allowed-hosts` is invalid.
-    #[error("--allowed-hosts is refused: {0:?} is no host name; write names alone, as in sea.example,localhost")]
+    #[error(
+        "invalid --allowed-hosts: {0:?} is not a host name; specify names without a scheme or port, such as \
+         sea.example,localhost"
+    )]
     Host(String),
     /// HTTP and the peer protocol use the same address.
-    #[error("--http and --peer both name {0}: they are two ports")]
+    #[error("--http and --peer are both set to {0}: use two different ports")]
     SamePort(Address),
     /// The trace collector's endpoint is invalid or unsupported.
-    #[error("--otlp-endpoint is refused: {0}")]
+    #[error("invalid --otlp-endpoint: {0}")]
     Endpoint(#[from] edge::InvalidEndpoint),
     /// A numeric setting is out of range.
-    #[error("--{flag} {value} is refused: it may be {min} to {max}")]
+    #[error("--{flag} {value} is out of range: it must be between {min} and {max}")]
     Limit {
         /// Name of the flag, without the leading dashes.
         flag: &'static str,
@@ -557,7 +561,7 @@ mod tests {
         let mut flags = Flags::default();
         flags.limits.stream_retain_bytes = Some(0);
         let config = load(&flags, file).unwrap();
-        assert_eq!(config.limits.stream_retain_bytes, None, "0 keeps all");
+        assert_eq!(config.limits.stream_retain_bytes, None, "0 means unlimited");
         flags.limits.stream_retain_hours = Some(u64::MAX);
         let refused = load(&flags, "").unwrap_err().to_string();
         assert!(refused.contains("--stream-retain-hours"), "{refused}");

@@ -63,8 +63,8 @@ impl ClusterFlags {
     /// An address is invalid, or `--here` was given.
     pub fn client(&self, environment: &Environment) -> anyhow::Result<Client> {
         if self.here {
-            let why = "--here does not go with commands: only the cluster that serves takes them";
-            return Err(Stopped::usage(why, "Leave it out.").into());
+            let why = "--here cannot be used to send commands: only the serving cluster accepts them";
+            return Err(Stopped::usage(why, "Omit --here.").into());
         }
         Ok(Client::connect(environment.clone(), self.options()).map_err(|error| usage(&error))?)
     }
@@ -190,7 +190,7 @@ fn options(addresses: &[String]) -> client::Options {
 }
 
 fn usage(error: &client::Error) -> Stopped {
-    Stopped::usage(format!("--at is refused: {error}"), "")
+    Stopped::usage(format!("invalid --at: {error}"), "")
 }
 
 /// Returns a client for the administrative API of the cluster at these addresses.
@@ -260,26 +260,27 @@ pub fn explain(error: client::Error) -> Stopped {
     };
     let remedy = match (exit, code) {
         (Exit::Unreachable, Code::NoLeader | Code::ReadUnconfirmed) => {
-            "A majority of the voters must be up: seachange status shows who is."
+            "A majority of the voters must be running. `seachange status` shows which are."
         }
         // The client reports a failed TLS handshake like any other failed connection.
         (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
-            "Check --ca and --certificate: seachange cert show FILE says what a file holds."
+            "Check --ca and --certificate. `seachange cert show FILE` shows the contents of a certificate file."
         }
-        (Exit::Unreachable, _) => "Start a node (seachange serve), or name the addresses of one that runs with --at.",
-        (Exit::OutcomeUnknown, _) => "Look whether it took effect before you send it again.",
-        (_, Code::UnknownApplication) => "seachange app list shows what is installed, and what was removed.",
+        (Exit::Unreachable, _) => "Start a node (seachange serve), or specify the address of a running node with --at.",
+        (Exit::OutcomeUnknown, _) => "Check whether the request took effect before you send it again.",
+        (_, Code::UnknownApplication) => "`seachange app list` shows the installed and removed applications.",
         (_, Code::UnknownCommand | Code::UnknownTable | Code::UnknownQuery | Code::UnknownStream) => {
             "seachange app show APP lists commands, queries, tables and streams."
         }
         (_, Code::EventsTrimmed) => {
-            "seachange stream list shows where streams begin; tail without --from begins there, and seachange consumer \
-             reset STREAM NAME --to start lets a consumer go on."
+            "`seachange stream list` shows the first offset of each stream, and tail starts there if you omit \
+                 --from. To resume a consumer, run: seachange consumer reset STREAM NAME --to start"
         }
-        (_, Code::UnknownConsumer) => "seachange consumer list shows those there are.",
-        (_, Code::UnknownChange) => "seachange change list shows those there are.",
+        (_, Code::UnknownConsumer) => "`seachange consumer list` shows the existing consumers.",
+        (_, Code::UnknownChange) => "`seachange change list` shows the existing changes.",
         (_, Code::NotFound) => {
-            "A node of an earlier release does not know all commands: name a newer one with --at, and upgrade the leader first."
+            "Nodes of an earlier release do not support all commands. Specify a newer node with --at, and \
+                 upgrade the leader first."
         }
         _ => "",
     };

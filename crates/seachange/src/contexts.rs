@@ -63,8 +63,8 @@ impl Contexts {
 
     fn load_from(path: &Path) -> Result<Contexts, Stopped> {
         let unreadable = |why: String| {
-            let what = format!("the contexts in {} cannot be read: {why}", path.display());
-            Stopped::usage(what, "Mend the file, or delete it and add them anew.")
+            let what = format!("cannot read the contexts in {}: {why}", path.display());
+            Stopped::usage(what, "Fix the file, or delete it and add the contexts again.")
         };
         let text = match std::fs::read_to_string(path) {
             Ok(text) => text,
@@ -81,7 +81,7 @@ impl Contexts {
     /// The write failed, or there is no home directory.
     pub fn save(&self) -> anyhow::Result<()> {
         let path = path().ok_or_else(|| {
-            let what = "there is no home directory to keep contexts in";
+            let what = "there is no home directory in which to store contexts";
             Stopped::usage(what, "Set HOME or XDG_CONFIG_HOME.")
         })?;
         self.save_to(&path)
@@ -104,7 +104,7 @@ impl Contexts {
     pub fn named(&self, name: &str) -> Result<&Context, Stopped> {
         self.contexts.get(name).ok_or_else(|| {
             let what = format!("there is no context {name:?}");
-            Stopped::usage(what, "seachange context list shows those there are.")
+            Stopped::usage(what, "`seachange context list` shows the existing contexts.")
         })
     }
 }
@@ -142,8 +142,8 @@ pub fn chosen(words: &[OsString]) -> Result<Option<Context>, Stopped> {
     if value_of(words, "--at").is_some() {
         return match flag {
             Some(_) => Err(Stopped::usage(
-                "--at and --context both name a cluster",
-                "Give one of them.",
+                "--at and --context cannot be used together",
+                "Specify only one of them.",
             )),
             None => Ok(None),
         };
@@ -244,7 +244,13 @@ mod tests {
         context.fill(&mut credentials);
         assert_eq!(credentials.authorities, Some("own.crt".into()));
         assert_eq!(credentials.certificate, Some("bob.crt".into()));
-        assert_eq!(credentials.private_key, None, "that belongs to the other certificate");
-        assert_eq!(credentials.token_file, None, "it would count before the certificate");
+        assert_eq!(
+            credentials.private_key, None,
+            "the context's key belongs to a different certificate"
+        );
+        assert_eq!(
+            credentials.token_file, None,
+            "a token would take precedence over the certificate"
+        );
     }
 }

@@ -71,10 +71,10 @@ async fn kill_leader(cluster: &mut LocalCluster, environment: &Environment) -> a
     ));
     cluster.kill(leader)?;
     environment.sleep(DOWN).await;
-    output::progress("starting it again");
+    output::progress("restarting the node");
     cluster.restart(leader).await?;
     wait_for_catch_up(cluster, leader, environment).await?;
-    output::progress("it has caught up");
+    output::progress("the node has caught up");
     Ok(())
 }
 

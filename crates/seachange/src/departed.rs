@@ -89,7 +89,7 @@ mod tests {
         std::fs::create_dir(data.join("log")).unwrap();
         std::fs::write(data.join("identity"), "x").unwrap();
         std::fs::write(data.join("seachange.toml"), "x").unwrap();
-        assert_eq!(look(Some(Duration::ZERO), 5), Found::Data, "it is a member");
+        assert_eq!(look(Some(Duration::ZERO), 5), Found::Data, "the node is still a member");
         note(&disk, data, 1_000).unwrap();
         note(&disk, data, 9_000_000).unwrap();
         assert_eq!(look(None, u64::MAX), Found::Data);
@@ -97,7 +97,11 @@ mod tests {
         assert_eq!(look(Some(hour), 500), Found::Data, "the clock was set back");
         assert_eq!(look(Some(hour), 3_601_000), Found::Deleted);
         assert!(!data.join("log").exists() && !data.join("identity").exists());
-        assert!(data.join("seachange.toml").exists(), "that is somebody else's");
-        assert_eq!(look(None, 0), Found::Deleted, "it is no new node's");
+        assert!(data.join("seachange.toml").exists(), "unrelated files are retained");
+        assert_eq!(
+            look(None, 0),
+            Found::Deleted,
+            "the directory is not reused for a new node"
+        );
     }
 }

@@ -86,7 +86,7 @@ impl Times {
             (false, false) if p99 > threshold_seconds => Some(time(p99)),
             (false, true) if p50 > threshold_seconds => Some(time(p50)),
             (false, true) if is_far => Some(format!("up to {}", time(p99))),
-            (true, false) if is_far => Some(format!("up to {} (since its start)", time(p99))),
+            (true, false) if is_far => Some(format!("up to {} (since startup)", time(p99))),
             _ => None,
         }
     }

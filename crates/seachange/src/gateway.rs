@@ -74,8 +74,8 @@ impl Gateway {
             let trouble = self.look().await.err().map(|error| error.to_string());
             let mut known = self.known.write();
             match (&trouble, &known.trouble) {
-                (Some(why), None) => warn!(why, "no cluster answers; requests wait for one"),
-                (None, Some(_)) => info!("a cluster answers again"),
+                (Some(why), None) => warn!(why, "no cluster is responding; requests are held until one does"),
+                (None, Some(_)) => info!("the cluster is responding again"),
                 (Some(_), Some(_)) | (None, None) => {}
             }
             known.trouble = trouble;
@@ -103,12 +103,12 @@ impl Gateway {
             let members = status.members.into_iter().map(|member| member.http_address);
             let others: Vec<String> = members.filter(|address| Some(address) != leader.as_ref()).collect();
             let cluster = u64::from_str_radix(&status.cluster, 16);
-            let cluster =
-                cluster.map_err(|_| client::Error::Unavailable(format!("{:?} is no cluster", status.cluster)))?;
+            let cluster = cluster
+                .map_err(|_| client::Error::Unavailable(format!("{:?} is not a valid cluster id", status.cluster)))?;
             self.lead_to(ClusterId(cluster), leader.into_iter().chain(others).collect());
             return Ok(());
         }
-        let why = "each cluster names another one that serves".to_owned();
+        let why = "cannot find the serving cluster: each cluster redirects to another one".to_owned();
         Err(client::Error::Unavailable(why))
     }
 
@@ -131,7 +131,7 @@ impl Gateway {
     }
 }
 
-const NOT_HERE: &str = "this is a gateway, which keeps nothing itself";
+const NOT_HERE: &str = "this is a gateway, which stores no data";
 
 fn not_read<T: Send + 'static>() -> Pending<'static, Result<T, ReadError>> {
     Box::pin(std::future::ready(Err(ReadError::Unavailable(NOT_HERE.to_owned()))))

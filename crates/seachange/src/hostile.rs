@@ -42,7 +42,7 @@ proptest! {
         };
         let mut place = 0;
         while let Ok(Some(payload)) = payloads.next_payload() {
-            prop_assert!(payload.place > place, "{} behind {place}", payload.place);
+            prop_assert!(payload.place > place, "{} after {place}", payload.place);
             prop_assert!(payload.content.is_err() || payload.content.is_ok_and(|content| !content.is_empty()));
             place = payload.place;
         }

@@ -58,7 +58,7 @@ impl LocalCluster {
         let directory = tempfile::Builder::new()
             .prefix("seachange-")
             .tempdir()
-            .context("cannot make a temporary directory")?;
+            .context("cannot create a temporary directory")?;
         let mut cluster = LocalCluster {
             nodes: Vec::new(),
             environment,
@@ -155,7 +155,7 @@ impl LocalCluster {
             }
             if self.environment.clock.now() > deadline {
                 bail!(
-                    "no node led the cluster within {} s{}",
+                    "no leader was elected within {} s{}",
                     START_MAX.as_secs(),
                     self.log_ends()
                 );
@@ -239,7 +239,7 @@ impl LocalCluster {
             if self.environment.clock.now() > deadline {
                 let list: Vec<String> = here.iter().map(|s| format!("{} at {}", s.name, s.applied)).collect();
                 bail!(
-                    "the nodes did not come to the same index within {} s: {} of {} answer ({}){}",
+                    "the nodes did not reach the same index within {} s: {} of {} responded ({}){}",
                     limit.as_secs(),
                     here.len(),
                     self.nodes.len(),

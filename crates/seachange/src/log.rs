@@ -128,7 +128,8 @@ impl Log {
         let written = match &next {
             Next::Line(line) => self.write_whole(line, out),
             Next::Gap(count) => {
-                let text = format!("{count} lines of the log were dropped here: standard error did not take them");
+                let text =
+                    format!("{count} log lines were dropped here because they could not be written to standard error");
                 self.write_whole(&self.line_of("WARN", &text), out)
             }
         };
@@ -299,7 +300,11 @@ mod tests {
         for line in [&b"first\n"[..], &long, &long, b"short\n"] {
             log.add(line.to_vec());
         }
-        assert_eq!(log.0.dropped.get(), 2, "the short one came after the gap had begun");
+        assert_eq!(
+            log.0.dropped.get(),
+            2,
+            "the short line was added after the gap had begun"
+        );
         let lines = written(&log, Vec::new());
         assert_eq!(lines[0], "first");
         assert!(lines[1].ends_with(&gap(2)), "{}", lines[1].len());

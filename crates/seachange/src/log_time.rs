@@ -19,9 +19,9 @@ pub fn ahead(ahead_ms: u64) -> Option<String> {
         humantime::format_duration(ahead * MADE_GOOD_IN),
     );
     Some(format!(
-        "Log time is {ahead} ahead of the clocks: they were ahead themselves once. It goes on a tenth slower until they have caught \
-         up, in {made_good}; deadlines last as much longer, and events carry times that are ahead. There is nothing to mend but \
-         the clocks: keep them synchronised (NTP)."
+        "Log time is {ahead} ahead of the clocks, because the clocks were once set too far ahead. It runs 10% \
+             slower until the clocks catch up, in {made_good}; until then, deadlines take correspondingly longer, and \
+             events have timestamps in the future. No action is needed except to keep the clocks synchronised (NTP)."
     ))
 }
 

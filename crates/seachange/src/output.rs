@@ -265,7 +265,7 @@ pub fn text(bytes: &[u8]) -> String {
 pub fn whole_text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),
-        Err(_) => format!("({} bytes that are no text; --json shows them in base64)", bytes.len()),
+        Err(_) => format!("({} bytes of binary data; --json shows them in base64)", bytes.len()),
     }
 }
 
@@ -340,7 +340,7 @@ mod tests {
         }
         // A hidden bar must not evaluate its message.
         let progress = Progress::new(Some(10), true);
-        progress.show(5, || unreachable!("nobody looks"));
+        progress.show(5, || unreachable!("the bar is hidden"));
         progress.clear();
     }
 

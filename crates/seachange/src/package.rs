@@ -101,7 +101,10 @@ impl Package {
     pub fn contract(&self) -> anyhow::Result<Contract> {
         let contract = edge::read_contract(&self.manifest).map_err(|why| {
             let remedy = "Correct the manifest. docs/reference/manifest.md describes its fields.";
-            Stopped::failed(format!("the manifest of {}: {why}", self.manifest.application), remedy)
+            Stopped::failed(
+                format!("invalid manifest of {}: {why}", self.manifest.application),
+                remedy,
+            )
         })?;
         Ok(Contract {
             internal: self.internal_commands.clone(),
@@ -140,9 +143,9 @@ impl Package {
         let path = directory.join("manifest.toml");
         let text = std::fs::read_to_string(&path).map_err(|error| {
             let remedy = match error.kind() {
-                std::io::ErrorKind::InvalidData => "Save it as UTF-8: it is in another encoding, such as UTF-16.",
+                std::io::ErrorKind::InvalidData => "The file is in another encoding, such as UTF-16. Save it as UTF-8.",
                 std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
-                    "Name the directory that holds manifest.toml and the module."
+                    "Specify the directory that contains manifest.toml and the module."
                 }
                 _ => "",
             };
@@ -158,7 +161,7 @@ impl Package {
         for schema in manifest.commands.iter_mut().flat_map(|command| &mut command.schemas) {
             if let Some(file) = schema.file.take() {
                 if !schema.schema.is_null() {
-                    let remedy = "Leave out one of the two.";
+                    let remedy = "Remove one of them.";
                     let what = format!("{}: a schema has both `file` and `schema`", path.display());
                     return Err(Stopped::failed(what, remedy).into());
                 }
@@ -169,9 +172,9 @@ impl Package {
             return Ok(Package::extended(extended, PackagedCode::Native));
         }
         let Some(name) = &manifest.module else {
-            let remedy = "Add a line such as module = \"NAME.wasm\": the path beside the manifest. If the code is linked \
-                          into the nodes' binary, say --native.";
-            return Err(Stopped::failed(format!("{} names no module", path.display()), remedy).into());
+            let remedy = "Add a line such as module = \"NAME.wasm\", with a path relative to the manifest. If the code is \
+                 linked into the server binary, pass --native.";
+            return Err(Stopped::failed(format!("{} does not specify a module", path.display()), remedy).into());
         };
         let code = PackagedCode::Module(read_module(&directory.join(name))?);
         Ok(Package::extended(extended, code))
@@ -182,7 +185,7 @@ impl Package {
     /// # Errors
     /// The manifest is invalid.
     pub fn embedded(manifest: &str, module: &[u8]) -> anyhow::Result<Package> {
-        let manifest = ExtendedManifest::from_toml(manifest).context("the embedded manifest")?;
+        let manifest = ExtendedManifest::from_toml(manifest).context("invalid embedded manifest")?;
         Ok(Package::extended(manifest, PackagedCode::Module(module.to_vec())))
     }
 
@@ -283,20 +286,29 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
             Stage::Preparing | Stage::Ready | Stage::Switched => {}
         }
     }
-    let what = format!("change {change}, which installs application {TRANSFORM}, was given up by somebody");
-    Err(Stopped::failed(what, "It runs the programs of the manifest: try again.").into())
+    let what =
+        format!("change {change}, which installs application {TRANSFORM}, was aborted or reverted by another client");
+    Err(Stopped::failed(
+        what,
+        "This application is needed to run the manifest's programs. Try again.",
+    )
+    .into())
 }
 
 fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
     let cannot = |why: String| {
-        let remedy = "Under `schemas` of a command the manifest names a file with a JSON Schema, by its path beside the manifest.";
+        let remedy = "Each entry under a command's `schemas` must name a JSON Schema file, with a path relative to the \
+             manifest.";
         Stopped::failed(format!("cannot read the schema {}: {why}", path.display()), remedy)
     };
     let bytes = std::fs::metadata(path)
         .map_err(|error| cannot(error.to_string()))?
         .len();
     if bytes > SCHEMA_BYTES_MAX {
-        return Err(cannot(format!("it has {bytes} bytes; {SCHEMA_BYTES_MAX} are the most")).into());
+        return Err(cannot(format!(
+            "its size of {bytes} bytes exceeds the limit of {SCHEMA_BYTES_MAX}"
+        ))
+        .into());
     }
     let text = std::fs::read(path).map_err(|error| cannot(error.to_string()))?;
     let schema = json::parse(&text).map_err(|error| cannot(error.to_string()))?;
@@ -305,20 +317,23 @@ fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
 
 fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
     let cannot = |error: std::io::Error| {
-        let remedy = "Build it first: docs/guides/writing-applications.md shows how.";
+        let remedy = "Build the module first. See docs/guides/writing-applications.md.";
         Stopped::failed(format!("cannot read the module {}: {error}", path.display()), remedy)
     };
     let bytes = std::fs::metadata(path).map_err(cannot)?.len();
     if bytes > MODULE_BYTES_MAX {
         let what = format!(
-            "the module {} has {bytes} bytes; {MODULE_BYTES_MAX} are the most",
+            "the module {} has {bytes} bytes, which exceeds the limit of {MODULE_BYTES_MAX}",
             path.display()
         );
         return Err(Stopped::failed(what, "Build it with --release and strip its debug information.").into());
     }
     let module = std::fs::read(path).map_err(cannot)?;
     if !module.starts_with(b"\0asm") {
-        let what = format!("{} is no WASM module (it does not begin with \\0asm)", path.display());
+        let what = format!(
+            "{} is not a WASM module (it does not begin with \\0asm)",
+            path.display()
+        );
         return Err(Stopped::failed(what, "Build the application for wasm32-unknown-unknown.").into());
     }
     Ok(module)

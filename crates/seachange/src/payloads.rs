@@ -182,7 +182,7 @@ fn first_line(text: &mut impl BufRead, head: &mut Vec<u8>) -> Result<std::ops::R
 }
 
 fn too_large() -> String {
-    format!("it has more than {COMMAND_BYTES_MAX} bytes, which is the most that a command may have")
+    format!("it has more than {COMMAND_BYTES_MAX} bytes, the maximum size of a command")
 }
 
 #[cfg(test)]
@@ -263,7 +263,7 @@ mod tests {
             .flat_map(u16::to_le_bytes)
             .collect();
         assert!(refused(&utf16).contains("UTF-16"), "{}", refused(&utf16));
-        assert!(refused(&utf16[2..]).contains("UTF-16"), "without a mark");
+        assert!(refused(&utf16[2..]).contains("UTF-16"), "without a byte order mark");
         let latin = refused(b"{\"a\":1}\n{\"a\":\"M\xfcller\"}\n");
         assert!(latin.contains("line 2") && latin.contains("WINDOWS-1252"), "{latin}");
         let sheet = refused(b"PK\x03\x04\x14\x00\x06\x00");

@@ -38,7 +38,7 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     number
         .zip(factor)
         .and_then(|(number, factor)| number.checked_mul(factor))
-        .ok_or_else(|| format!("{text:?} is no size: write bytes, or as in 256MiB"))
+        .ok_or_else(|| format!("{text:?} is not a valid size: use a number of bytes, or a size such as 256MiB"))
 }
 
 /// Parses a duration into seconds, such as `90`, `10m` or `1h 30m`.
@@ -71,7 +71,9 @@ fn time(text: &str, unit: Duration, units: &str) -> Result<u64, String> {
         return Ok(number);
     }
     let time = humantime::parse_duration(text);
-    let time = time.map_err(|_| format!("{text:?} is no time: write {units}, or as in 90s, 10m, 2h"))?;
+    let time = time.map_err(|_| {
+        format!("{text:?} is not a valid duration: use a number of {units}, or a duration such as 90s, 10m or 2h")
+    })?;
     match time.as_nanos() % unit.as_nanos() {
         0 => Ok(u64::try_from(time.as_nanos() / unit.as_nanos()).unwrap_or(u64::MAX)),
         _ => Err(format!("{text:?} is not a whole number of {units}")),
@@ -83,7 +85,7 @@ pub fn seconds_within<const MIN: u64, const MAX: u64>(text: &str) -> Result<u32,
     let seconds = seconds(text)?;
     match u32::try_from(seconds) {
         Ok(fits) if (MIN..=MAX).contains(&seconds) => Ok(fits),
-        Ok(_) | Err(_) => Err(format!("it may be {MIN} to {MAX} seconds")),
+        Ok(_) | Err(_) => Err(format!("must be {MIN} to {MAX} seconds")),
     }
 }
 
@@ -103,7 +105,7 @@ macro_rules! read_from_file {
                 Ok(Written::Number(number)) => Ok(Some(number)),
                 Ok(Written::Text(text)) if text.trim().is_empty() => Ok(None),
                 Ok(Written::Text(text)) => $parse(&text).map(Some).map_err(D::Error::custom),
-                Err(_) => Err(D::Error::custom("write a number, or a text with a unit, as in \"256MiB\" or \"10m\"")),
+                Err(_) => Err(D::Error::custom("expected a number, or a string with a unit, such as \"256MiB\" or \"10m\"")),
             }
         })*
     };

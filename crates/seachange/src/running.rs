@@ -108,7 +108,7 @@ impl Running {
     pub async fn stopped(&mut self) -> String {
         loop {
             let Some(life) = &self.life else {
-                return "it was stopped".to_owned();
+                return "the node has already stopped".to_owned();
             };
             let ending = life.ended().await;
             let Some(life) = self.life.take() else {
@@ -123,16 +123,16 @@ impl Running {
                 }
                 Ending::Restart(reason) => reason,
             };
-            warn!(reason, "starting this node again");
+            warn!(reason, "restarting this node");
             match self.start_again().await {
                 Ok(life) => {
-                    info!("this node serves again");
+                    info!("this node is serving again");
                     (self.over.began)(&life);
                     self.life = Some(life);
                 }
                 Err(error) => {
                     self.removed = error.removed().is_some();
-                    return format!("{reason}; and it could not start again: {error}");
+                    return format!("{reason}; the restart also failed: {error}");
                 }
             }
         }
@@ -156,7 +156,7 @@ impl Running {
         let cluster = life.node().cluster();
         let status = cluster.status();
         if !cluster.catalog().has(Feature::Members) {
-            return Err("the cluster must be at level 2 for that".to_owned());
+            return Err("leaving requires cluster level 2".to_owned());
         }
         let plan = PlanMembers::without(&cluster.catalog(), status.node, "it left when it was stopped");
         let body = Body::PlanMembers(plan);
@@ -177,11 +177,11 @@ impl Running {
                 ));
             }
             Decision::Refused { reason, .. } => return Err(reason),
-            _ => info!("leaving the cluster for good"),
+            _ => info!("leaving the cluster permanently"),
         }
         let left = timeout(&self.environment, DEPARTURE_MAX, life.ended()).await;
         left.map(drop)
-            .map_err(|_| "the others have not let it go in time; they may still".to_owned())
+            .map_err(|_| "the cluster did not remove the node in time; the removal may still complete".to_owned())
     }
 
     /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
@@ -192,7 +192,7 @@ impl Running {
             let (environment, binary, state) = (self.environment.clone(), self.binary.clone(), self.over.state.clone());
             match assemble(&self.config, environment, binary, state).await {
                 Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
-                    warn!(%error, "this node could not start again yet");
+                    warn!(%error, "cannot restart this node yet");
                     tries += 1;
                     self.environment.sleep(START_AGAIN).await;
                 }

@@ -15,8 +15,8 @@ use crate::{durable_file, output};
 pub fn check(path: Option<&Path>) -> Result<(), Stopped> {
     match path.filter(|path| path.exists()) {
         Some(path) => {
-            let what = format!("{} exists already, and is not written over", path.display());
-            Err(Stopped::usage(what, "Name another file, or move that one away."))
+            let what = format!("{} already exists, and will not be overwritten", path.display());
+            Err(Stopped::usage(what, "Specify another file, or move the existing one."))
         }
         None => Ok(()),
     }
@@ -35,6 +35,6 @@ pub fn put(path: Option<&Path>, token: &str) -> anyhow::Result<()> {
     writeln!(file, "{token}")?;
     // The cluster stores only a hash, so a lost file cannot be recovered.
     durable_file::sync(&file, path)?;
-    output::progress(format!("the token is in {}", path.display()));
+    output::progress(format!("wrote the token to {}", path.display()));
     Ok(())
 }

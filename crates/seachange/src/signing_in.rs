@@ -73,8 +73,8 @@ impl Credentials {
             (true, _) => Ok(None),
             (false, true) => Ok(Some(token.into())),
             (false, false) => Err(Stopped::usage(
-                "what is given as a token is none: a token is one word",
-                "Give the file that holds the token alone.",
+                "invalid token: a token must be a single word of printable ASCII characters",
+                "Specify a file that contains only the token.",
             )),
         }
     }
@@ -96,18 +96,25 @@ pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: 
 }
 
 fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, Stopped> {
-    Keeper::open(environment, files)
-        .map_err(|error| Stopped::usage(error.to_string(), "seachange cert show FILE says what a file holds."))
+    Keeper::open(environment, files).map_err(|error| {
+        Stopped::usage(
+            error.to_string(),
+            "`seachange cert show FILE` shows the contents of a certificate file.",
+        )
+    })
 }
 
 fn read_token(path: &Path) -> Result<String, Stopped> {
     let unreadable = |why: String| {
-        let what = format!("the token file {} cannot be read: {why}", path.display());
+        let what = format!("cannot read the token file {}: {why}", path.display());
         Stopped::usage(what, "")
     };
     let about = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
     if about.len() > TOKEN_FILE_BYTES_MAX {
-        return Err(unreadable(format!("it has {} bytes, which no token has", about.len())));
+        return Err(unreadable(format!(
+            "it has {} bytes, which is too large for a token",
+            about.len()
+        )));
     }
     let text = credentials::read_text(path).map_err(|error| Stopped::usage(error.to_string(), ""))?;
     match text.trim().is_empty() {

@@ -141,8 +141,12 @@ impl Watch {
                 return Err(ended(&record).into());
             }
         }
-        let what = format!("the node stopped telling how change {change} goes on");
-        Err(Stopped::failed(what, format!("Ask again: seachange change watch {change}")).into())
+        let what = format!("the node stopped reporting the progress of change {change}");
+        Err(Stopped::failed(
+            what,
+            format!("To resume watching, run: seachange change watch {change}"),
+        )
+        .into())
     }
 
     fn stopped(&self, change: u64, error: client::Error) -> Stopped {
@@ -202,13 +206,13 @@ pub fn lost(change: u64, error: client::Error) -> Stopped {
     match stopped.exit {
         Exit::Unreachable | Exit::OutcomeUnknown => {
             let what = format!(
-                "change {change} is planned and goes on by itself as long as a majority of the voters is up; how far it is \
-                 cannot be learnt now: {why}"
+                "change {change} is planned, and continues as long as a majority of the voters is running, but \
+                     its progress is currently unknown: {why}"
             );
             Stopped::new(
                 Exit::OutcomeUnknown,
                 what,
-                format!("Look: seachange change watch {change}"),
+                format!("To check it, run: seachange change watch {change}"),
             )
         }
         Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => stopped,
@@ -237,20 +241,22 @@ fn stuck(record: &ChangeRecord) -> Option<Stopped> {
     if let Some(blocker) = record.blockers.iter().find(unfit) {
         let id = record.id;
         let remedy = format!(
-            "Once such rows are changed it goes on by itself: seachange change watch {id}    To give it up: seachange change \
-             abort {id}"
+            "The change continues once these rows are fixed: seachange change watch {id}    To abort: seachange \
+                 change abort {id}"
         );
-        return Some(Stopped::failed(format!("change {id} waits: {}", blocker.what), remedy).coded("change_stuck"));
+        return Some(
+            Stopped::failed(format!("change {id} is blocked: {}", blocker.what), remedy).coded("change_stuck"),
+        );
     }
     let node = record.readiness.iter().find(|node| before_switch && !node.ready)?;
     let reason = node.reason.as_deref()?;
     let what = format!(
-        "change {} waits, because {} cannot run version {} of {}: {reason}",
+        "change {} is blocked, because {} cannot run version {} of {}: {reason}",
         record.id, node.name, record.to, record.application
     );
     let remedy = format!(
-        "If the module is at fault, give it up: seachange change abort {id}    If it is the node, mend that: \
-         seachange change watch {id} shows how it goes on",
+        "If the module is faulty, abort: seachange change abort {id}    If the node is faulty, fix it, and \
+             follow the change with: seachange change watch {id}",
         id = record.id
     );
     Some(Stopped::failed(what, remedy).coded("change_stuck"))
@@ -260,16 +266,17 @@ fn stuck(record: &ChangeRecord) -> Option<Stopped> {
 fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> Stopped {
     let id = record.id;
     let what = format!(
-        "change {id} waits, because {} of {} stored rows did not come through the new shape and back{}",
+        "change {id} is blocked, because {} of {} stored rows did not survive conversion to the new shape and \
+             back{}",
         rows.failed,
         rows.rows,
         rows.samples
             .first()
-            .map_or_else(String::new, |row| format!(", the first {}: {}", row.key, row.why))
+            .map_or_else(String::new, |row| format!("; the first is {}: {}", row.key, row.why))
     );
     let remedy = format!(
-        "See them: seachange change show {id}    As it should be: seachange change approve {id}    Not so: seachange change \
-         abort {id}"
+        "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
+             change abort {id}"
     );
     Stopped::failed(what, remedy).coded("change_stuck")
 }
@@ -280,10 +287,11 @@ fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
     let id = record.id;
     if rehearsal.unlike {
         let what = format!(
-            "change {id} cannot switch: two nodes came to different ends on the same commands, so version {} is not deterministic",
+            "change {id} cannot switch: two nodes got different results for the same commands, so version {} is \
+                 not deterministic",
             record.to
         );
-        let remedy = format!("Give it up: seachange change abort {id}");
+        let remedy = format!("To abort, run: seachange change abort {id}");
         return Some(Stopped::failed(what, remedy).coded("change_stuck"));
     }
     if rehearsal.approved || rehearsal.passed || (rehearsal.differed <= max && rehearsal.trapped == 0) {
@@ -294,17 +302,17 @@ fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
         failed => format!(", and on {failed} of them only the new version failed"),
     };
     let what = format!(
-        "change {id} waits, because {} of {} commands came out otherwise in its rehearsal{failed}{}",
+        "change {id} is blocked, because {} of {} commands had different results in its rehearsal{failed}{}",
         rehearsal.differed,
         rehearsal.commands,
         rehearsal
             .samples
             .first()
-            .map_or_else(String::new, |sample| format!(", the first so: {}", sample.what))
+            .map_or_else(String::new, |sample| format!("; the first difference: {}", sample.what))
     );
     let remedy = format!(
-        "See them: seachange change show {id}    As it should be: seachange change approve {id}    Not so: seachange change \
-         abort {id}"
+        "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
+             change abort {id}"
     );
     Some(Stopped::failed(what, remedy).coded("change_stuck"))
 }
@@ -318,8 +326,8 @@ fn ended(record: &ChangeRecord) -> Stopped {
     let last = record.history.last().map_or("", |event| event.what.as_str());
     let what = format!("change {} is {}: {last}", record.id, record.stage);
     let remedy = match record.stage {
-        Stage::Aborted => "Nothing was switched. Put right what it says, and plan it again.",
-        Stage::Reverted => "The version before answers again.",
+        Stage::Aborted => "The switch did not happen. Fix the reported problem, and plan the change again.",
+        Stage::Reverted => "The previous version is active again.",
         Stage::Finalized | Stage::Preparing | Stage::Ready | Stage::Switched => "",
     };
     Stopped::failed(what, remedy)

@@ -70,22 +70,19 @@ impl Watched {
             ("name", &self.name),
             ("cluster", &self.cluster),
         ];
-        page.gauge(
-            "seachange_node_info",
-            "Always 1; who this node is stands in the labels.",
-        )
-        .of(&labels, 1_u64);
+        page.gauge("seachange_node_info", "Always 1; the labels identify the node.")
+            .of(&labels, 1_u64);
         let uptime = self.environment.clock.now() - self.started;
         page.gauge("seachange_uptime_seconds", "Time since the node began to serve.")
             .is(uptime.as_secs_f64());
         page.counter(
             "seachange_log_lines_dropped_total",
-            "Lines of the server's log that standard error did not take.",
+            "Log lines dropped because they could not be written to standard error.",
         )
         .is(log::lines_dropped());
         let mut expires = page.gauge(
             "seachange_certificate_expires_seconds",
-            "When the node's certificate expires, in seconds since the Unix epoch.",
+            "Expiry time of the node's certificate, in seconds since the Unix epoch.",
         );
         let own = self.keeper.as_ref().and_then(|keeper| keeper.own());
         own.iter().for_each(|own| expires.is(own.expires_ms / 1000));
@@ -96,15 +93,18 @@ impl Watched {
     /// Adds process metrics, with the standard names from the Prometheus client libraries.
     fn process_part(&self, page: &mut Page) {
         let usage = self.environment.system.usage().ok();
-        let mut resident = page.gauge("process_resident_memory_bytes", "Memory that the process holds.");
+        let mut resident = page.gauge("process_resident_memory_bytes", "Resident memory size in bytes.");
         usage.iter().for_each(|usage| resident.is(usage.resident_bytes));
-        let mut cpu = page.counter("process_cpu_seconds_total", "Processor time of all threads.");
+        let mut cpu = page.counter(
+            "process_cpu_seconds_total",
+            "Total CPU time of all threads, in seconds.",
+        );
         usage.iter().for_each(|usage| cpu.is(usage.cpu.as_secs_f64()));
-        let mut open = page.gauge("process_open_fds", "Files and sockets that are open.");
+        let mut open = page.gauge("process_open_fds", "Number of open file descriptors.");
         usage.iter().for_each(|usage| open.is(usage.files_open));
-        let mut most = page.gauge("process_max_fds", "Files and sockets that may be open.");
+        let mut most = page.gauge("process_max_fds", "Maximum number of open file descriptors.");
         usage.iter().for_each(|usage| most.is(usage.files_max));
-        let mut threads = page.gauge("process_threads", "Threads.");
+        let mut threads = page.gauge("process_threads", "Number of threads.");
         usage.iter().for_each(|usage| threads.is(usage.threads));
     }
 
@@ -113,10 +113,13 @@ impl Watched {
         let total_bytes = self.environment.system.disk_bytes(&self.data).ok();
         let mut free = page.gauge(
             "seachange_disk_free_bytes",
-            "Bytes free on the disk that holds the data directory.",
+            "Free bytes on the disk that contains the data directory.",
         );
         free_bytes.iter().for_each(|bytes| free.is(*bytes));
-        let mut total = page.gauge("seachange_disk_total_bytes", "Bytes of that disk.");
+        let mut total = page.gauge(
+            "seachange_disk_total_bytes",
+            "Total bytes of the disk that contains the data directory.",
+        );
         total_bytes.iter().for_each(|bytes| total.is(*bytes));
     }
 }

@@ -107,7 +107,9 @@ fn go(arguments: &Arguments) -> anyhow::Result<bool> {
             (None, Some(seeds), _) => Ok(explore_for(arguments, Bound::FirstFailure(seeds))),
             (None, None, Some(seed)) => one(arguments, seed),
             (None, None, None) => {
-                anyhow::bail!("name a --seed, or --minutes or --seeds to explore; --help shows the rest")
+                anyhow::bail!(
+                    "specify --seed to run one seed, or --minutes or --seeds to explore; see --help for more options"
+                )
             }
         },
     }
@@ -130,7 +132,7 @@ fn say(what: &str, report: &Report) -> bool {
     );
     match &report.violation {
         Some(violation) => println!("{what}: VIOLATION: {violation}"),
-        None => println!("{what}: all is well"),
+        None => println!("{what}: passed"),
     }
     report.violation.is_none()
 }

@@ -283,7 +283,7 @@ impl Operator {
         let planned = self.admin.plan_change(&plan).await;
         match (stored, planned) {
             (Err(stored), Err(planned)) => Ok([stored.code().name(), planned.code().name()]),
-            (Ok(_), _) => anyhow::bail!("a module was taken under the name of another"),
+            (Ok(_), _) => anyhow::bail!("a module was accepted under the digest of a different module"),
             (_, Ok(planned)) => anyhow::bail!("change {} was planned without a module", planned.change),
         }
     }
@@ -304,7 +304,7 @@ impl Operator {
         }
         let client = Client::connect(self.environment.clone(), self.options.clone())?;
         match client.submit("poison", "drink", 1, "{}").await {
-            Ok(answer) => anyhow::bail!("it was drunk: {answer:?}"),
+            Ok(answer) => anyhow::bail!("the poison command was applied: {answer:?}"),
             Err(error) => Ok(error.code().name()),
         }
     }
@@ -338,7 +338,7 @@ impl Operator {
                 return Ok(());
             }
         }
-        anyhow::bail!("change {change} ended without being {stage}")
+        anyhow::bail!("change {change} ended without reaching stage {stage}")
     }
 
     /// Applies `step` to the application's latest unfinished change, if there is one.

@@ -233,7 +233,7 @@ impl Run {
                 Statement::Until(condition) => {
                     let met = self.until(UNTIL_MAX, |run| run.is_met(&condition))?;
                     if !met {
-                        return Err(("liveness", format!("waited in vain for: {condition}")));
+                        return Err(("liveness", format!("timed out waiting for: {condition}")));
                     }
                 }
                 Statement::Show(topic, _) => {
@@ -267,7 +267,7 @@ impl Run {
         match done {
             Some(Ok(())) => {}
             Some(Err(error)) => return Err(("set-up", format!("{error:#}"))),
-            None => return Err(("set-up", "the cluster did not come about in time".to_owned())),
+            None => return Err(("set-up", "the cluster was not set up in time".to_owned())),
         }
         self.start_workloads(script)?;
         for number in 0..script.clients {
@@ -416,7 +416,7 @@ impl Run {
         if let Some(reason) = reason.as_ref().filter(|reason| !expected(reason))
             && !self.is_exit_excused(number, reason)
         {
-            return Err(("nodes go on", format!("node {number} stopped by itself: {reason}")));
+            return Err(("nodes go on", format!("node {number} exited unexpectedly: {reason}")));
         }
         // After the faults have ended, a node that was still stopping on request must be restarted too.
         if reason.is_some() || machine.dark || self.resting {

@@ -29,7 +29,8 @@ fn scenarios_match_recorded_output() {
         let now = report.script.to_string();
         assert_eq!(
             &now, text,
-            "{name} prints something else than what is recorded; if that is right: cargo run -p sim -- scenario --accept {name}"
+            "the output of {name} differs from the recorded output; to accept it, run: cargo run -p sim -- \
+                 scenario --accept {name}"
         );
     }
 }

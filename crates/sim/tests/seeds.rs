@@ -16,7 +16,7 @@ fn fixed_seeds_pass() {
         }
         assert!(
             report.acknowledged > 20,
-            "seed {seed}: a run in which nothing happens shows nothing"
+            "seed {seed}: too few commands were acknowledged for the run to be meaningful"
         );
     }
 }

@@ -248,7 +248,7 @@ impl CrashDisk {
         let mut state = self.inner.state.lock();
         while !condition(&state) {
             let waited = self.inner.changed.wait_for(&mut state, WAIT_MAX);
-            assert!(!waited.timed_out(), "waited in vain for {what}");
+            assert!(!waited.timed_out(), "timed out waiting for {what}");
         }
     }
 

@@ -98,7 +98,8 @@ fn crate_of(path: &str) -> Option<&str> {
 fn check_crate(name: &str, path: &str, used: &BTreeSet<String>) -> Vec<String> {
     let Some((_, allowed)) = OURS.iter().find(|(ours, _)| *ours == name) else {
         return vec![format!(
-            "{path}: crate {name} is not in the allow-list: say in xtask/src/arrows/crates.rs what it may use, and why it is no module"
+            "{path}: crate {name} is not in the allow-list: add its allowed dependencies to \
+                 xtask/src/arrows/crates.rs, and explain why it cannot be a module"
         )];
     };
     let mut problems = Vec::new();
@@ -129,7 +130,7 @@ fn check_crate(name: &str, path: &str, used: &BTreeSet<String>) -> Vec<String> {
 
 fn listed(names: &[&str]) -> String {
     if names.is_empty() {
-        "nothing of ours".to_owned()
+        "no workspace crates".to_owned()
     } else {
         names.join(", ")
     }
@@ -178,7 +179,7 @@ fn used(manifest: &Table, packages: &BTreeMap<String, String>) -> BTreeSet<Strin
 fn parse(root: &Path, path: &str) -> anyhow::Result<Table> {
     repository::read(root, path)?
         .parse()
-        .with_context(|| format!("{path} is not TOML"))
+        .with_context(|| format!("{path} is not valid TOML"))
 }
 
 #[cfg(test)]

@@ -25,14 +25,14 @@ const RULES: [Rule; 5] = [
         under: &["crates/"],
         but: &["crates/node/src/raft/", "crates/node/src/raft.rs"],
         tests_too: true,
-        instead: "the Raft library is known to crates/node/src/raft/ alone",
+        instead: "only crates/node/src/raft/ may use the Raft library",
     },
     Rule {
         banned: &["wasmtime"],
         under: &["crates/"],
         but: &["crates/host/src/wasm/", "crates/host/src/wasm.rs"],
         tests_too: true,
-        instead: "the WASM engine is known to crates/host/src/wasm/ alone",
+        instead: "only crates/host/src/wasm/ may use the WASM engine",
     },
     Rule {
         banned: &[
@@ -53,7 +53,7 @@ const RULES: [Rule; 5] = [
         // either.
         but: &["crates/environment/", "crates/sim/src/explore.rs"],
         tests_too: false,
-        instead: "go through environment::Environment, so that the simulator can stand in for the world",
+        instead: "use environment::Environment, so that the simulator can replace it",
     },
     Rule {
         banned: &[
@@ -68,7 +68,7 @@ const RULES: [Rule; 5] = [
         under: &["crates/machine/src/"],
         but: &[],
         tests_too: false,
-        instead: "the deterministic half knows no world: take it as an input",
+        instead: "the state machine must be deterministic: pass the value in as an input",
     },
     Rule {
         banned: &[
@@ -81,7 +81,7 @@ const RULES: [Rule; 5] = [
         under: &["crates/machine/src/"],
         but: &[],
         tests_too: false,
-        instead: "their order is chance: use BTreeMap or BTreeSet",
+        instead: "their iteration order is random: use BTreeMap or BTreeSet",
     },
 ];
 
@@ -90,7 +90,7 @@ const EXCEPTIONS: [(&str, &str, &str); 3] = [
     (
         "crates/edge/src/timer.rs",
         "std::time::Instant",
-        "hyper's Timer trait speaks in Instants; each is made from the environment's clock",
+        "hyper's Timer trait uses Instants; each is derived from the environment's clock",
     ),
     (
         "crates/store/src/state/fjall/stall.rs",
@@ -100,7 +100,7 @@ const EXCEPTIONS: [(&str, &str, &str); 3] = [
     (
         "crates/store/src/state/fjall/watch.rs",
         "std::time::Instant",
-        "the simulator has another backend, and the time changes no answer",
+        "the simulator has another backend, and the time does not affect any result",
     ),
 ];
 
@@ -135,7 +135,7 @@ fn check_file(path: &str, text: &str) -> Vec<String> {
                 continue;
             }
             problems.push(format!(
-                "{path}:{}: {name} may not stand here: {}",
+                "{path}:{}: {name} is not allowed here: {}",
                 source.line_of(at),
                 rule.instead
             ));

@@ -27,11 +27,11 @@ impl Exemptions {
     }
 
     pub fn parse(text: &str) -> anyhow::Result<Exemptions> {
-        let table: Table = text.parse().with_context(|| format!("{PATH} is not TOML"))?;
+        let table: Table = text.parse().with_context(|| format!("{PATH} is not valid TOML"))?;
         let mut list = Vec::new();
         for (kind, entries) in &table {
             if kind != "file" && kind != "function" {
-                bail!("{PATH}: {kind:?} is not known; there are [[file]] and [[function]]");
+                bail!("{PATH}: unknown key {kind:?}; expected [[file]] or [[function]]");
             }
             for entry in entries.as_array().map_or(&[][..], Vec::as_slice) {
                 list.push(exemption(kind, entry)?);
@@ -66,7 +66,7 @@ impl Exemptions {
             .map(|exemption| {
                 let what = exemption.function.as_deref().unwrap_or("the file");
                 format!(
-                    "{PATH}: {}: {what} is short enough now: take the exemption out",
+                    "{PATH}: {}: {what} is now within the limit: remove the exemption",
                     exemption.path
                 )
             })

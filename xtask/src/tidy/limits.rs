@@ -31,11 +31,11 @@ impl Limits {
     }
 
     pub fn new(exempt: &str) -> anyhow::Result<Limits> {
-        let table: Table = exempt.parse().with_context(|| format!("{PATH} is not TOML"))?;
+        let table: Table = exempt.parse().with_context(|| format!("{PATH} is not valid TOML"))?;
         let mut list = BTreeMap::new();
         for (file, names) in &table {
             let Some(names) = names.as_table() else {
-                bail!("{PATH}: {file:?} is no table of names and reasons");
+                bail!("{PATH}: {file:?} must be a table of names and reasons");
             };
             for (name, reason) in names {
                 match reason.as_str().filter(|reason| !reason.is_empty()) {
@@ -73,8 +73,8 @@ impl Limits {
             let tested = self.is_tested(path, name);
             if !tested && !self.exempt.contains_key(&key) {
                 problems.push(format!(
-                    "{path}: no test names {name}: write one that meets it, just at it and just past it; if it is no \
-                     limit but a size or a pause, say so in {PATH}"
+                    "{path}: no test refers to {name}: add one that checks the value at the limit and just above \
+                         it; if it is a buffer size or a delay instead of a limit, exempt it in {PATH}"
                 ));
             }
             if !tested {
@@ -84,7 +84,7 @@ impl Limits {
         problems.extend(
             unused
                 .iter()
-                .map(|key| format!("{PATH}: {key} is tested now, or gone: take it out")),
+                .map(|key| format!("{PATH}: {key} is now tested or no longer exists: remove the exemption")),
         );
         problems
     }

@@ -38,7 +38,7 @@ impl Driver {
                 | FromServer::SessionOpened(_)
                 | FromServer::Row(_)
                 | FromServer::HelloAnswer(_) => {
-                    return self.lost(id, "an answer of another kind than the request".into(), now);
+                    return self.lost(id, "the response type does not match the request".into(), now);
                 }
             }
         }
@@ -95,7 +95,7 @@ impl Driver {
         self.sessions.expired(slot.session);
         if doubt {
             let session = slot.session;
-            let text = format!("session {session} has expired, and an earlier attempt had no answer");
+            let text = format!("session {session} has expired, and an earlier attempt got no response");
             return self.finish(ticket, Err(Error::OutcomeUnknown(text)));
         }
         self.sessions.finished(slot);
@@ -123,7 +123,7 @@ impl Driver {
             // The permission may have been revoked after the earlier attempt.
             Retry::No if may_be_applied && matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {
                 let text = format!(
-                    "an earlier attempt had no answer, and this one was refused: {}",
+                    "an earlier attempt got no response, and this one was rejected: {}",
                     self.reason
                 );
                 self.finish(ticket, Err(Error::OutcomeUnknown(text)));

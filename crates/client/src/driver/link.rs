@@ -202,7 +202,7 @@ async fn connect(environment: &Environment, address: &str, hello: Hello) -> Resu
             return Ok(Made { stream, rest, hello });
         }
         if stream.read_buf(&mut rest).await.map_err(text)? == 0 {
-            return Err(Unmade::Lost("the connection was closed before the first answer".into()));
+            return Err(Unmade::Lost("the connection was closed during the handshake".into()));
         }
     }
 }
@@ -217,9 +217,9 @@ fn first_answer(raw: &frames::RawFrame) -> Result<HelloAnswer, Unmade> {
             answer.version
         ))),
         FromServer::Error(error) => Err(Unmade::by(error)),
-        FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) => {
-            Err(Unmade::Lost("the server's first frame is no answer to Hello".into()))
-        }
+        FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) => Err(Unmade::Lost(
+            "the server's first frame is not a response to Hello".into(),
+        )),
     }
 }
 
@@ -264,7 +264,9 @@ fn decode_all(buffer: &mut BytesMut, answers: &mut Vec<(u64, FromServer)>) -> Re
         let answer = FromServer::decode(&raw).map_err(lost)?;
         match answer {
             FromServer::Error(error) if raw.correlation == 0 => return Err(Unmade::by(error)),
-            FromServer::HelloAnswer(_) => return Err(Unmade::Lost("a second answer to Hello".into())),
+            FromServer::HelloAnswer(_) => {
+                return Err(Unmade::Lost("the server sent a second response to Hello".into()));
+            }
             FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) | FromServer::Error(_) => {
                 answers.push((raw.correlation, answer));
             }

@@ -276,7 +276,7 @@ impl Driver {
         self.counters.connects.add();
         if self.cluster.is_some_and(|cluster| cluster != made.hello.cluster) {
             self.addresses.of_no_use(&address, now);
-            return self.stumble(format!("{address} belongs to another cluster than before"), now);
+            return self.stumble(format!("{address} now belongs to a different cluster"), now);
         }
         self.cluster = Some(made.hello.cluster);
         self.counters.recovery.heard(&made.hello);
@@ -368,7 +368,7 @@ impl Driver {
             self.finish(
                 ticket,
                 Err(Error::OutcomeUnknown(format!(
-                    "{reason}; it carries no session, so it is not repeated"
+                    "{reason}; the request has no session, so it is not retried"
                 ))),
             );
         }
@@ -382,7 +382,7 @@ impl Driver {
             .map(|(id, _)| *id)
             .collect();
         for id in silent {
-            self.lost(id, format!("no answer for {} ms", limits::SILENCE.as_millis()), now);
+            self.lost(id, format!("no response for {} ms", limits::SILENCE.as_millis()), now);
         }
     }
 
@@ -391,7 +391,7 @@ impl Driver {
             && at <= now
         {
             self.deadlines.remove(&(at, ticket));
-            let mut reason = format!("no answer within {} ms", self.options.deadline.as_millis());
+            let mut reason = format!("no response within {} ms", self.options.deadline.as_millis());
             if !self.reason.is_empty() {
                 reason = format!("{reason}; the last error was: {}", self.reason);
             }

@@ -48,7 +48,9 @@ impl Batches {
                 None if self.buffer.is_empty() => return Ok(None),
                 None => {
                     let address = &self.address;
-                    return Err(Error::Unavailable(format!("{address}: it ended within a batch")));
+                    return Err(Error::Unavailable(format!(
+                        "{address}: the response ended in the middle of a batch"
+                    )));
                 }
             }
         }

@@ -43,7 +43,7 @@ pub(super) async fn exchange(
     let stream = match timeout(environment, left.min(limits::CONNECT), connect).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(failed(false, error.to_string())),
-        Err(_) => return Err(late(false, "no connection in time")),
+        Err(_) => return Err(late(false, "timed out while connecting")),
     };
     let (mut sender, connection) = match http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await {
         Ok(made) => made,
@@ -65,7 +65,7 @@ pub(super) async fn exchange(
     match timeout(environment, until - environment.clock.now(), answered).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(true, describe(&error))),
-        Err(_) => Err(late(true, "no answer in time")),
+        Err(_) => Err(late(true, "timed out while waiting for a response")),
     }
 }
 

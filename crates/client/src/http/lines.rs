@@ -55,7 +55,7 @@ impl Lines {
             if self.buffer.len() > limits::LINE_BYTES_MAX {
                 return Err(Error::Unreadable {
                     address: self.address.clone(),
-                    what: format!("a line of more than {} bytes", limits::LINE_BYTES_MAX),
+                    what: format!("a line exceeds {} bytes", limits::LINE_BYTES_MAX),
                 });
             }
             if self.ended {

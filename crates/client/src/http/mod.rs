@@ -160,7 +160,7 @@ impl Http {
             Answer::Whole(response) => Ok(response),
             Answer::Begun(address, _) => Err(Error::Unreadable {
                 address,
-                what: "the answer was not read to its end".into(),
+                what: "the response was not read completely".into(),
             }),
         }
     }
@@ -235,7 +235,7 @@ impl Http {
             Answer::Begun(address, response) => Ok((address, response)),
             Answer::Whole(response) => Err(Error::Unreadable {
                 address: response.address,
-                what: "the answer was read to its end".into(),
+                what: "the response was already read completely".into(),
             }),
         }
     }
@@ -246,7 +246,7 @@ impl Http {
     /// See [`Http::send`]. Returns [`Error::Unavailable`] if the body is interrupted.
     pub async fn send_for_bytes(&self, request: &HttpRequest) -> Result<Bytes, Error> {
         let (address, response) = self.send_for_body(request).await?;
-        let broken = |why: String| Error::Unavailable(format!("{address}: in the middle of the answer: {why}"));
+        let broken = |why: String| Error::Unavailable(format!("{address}: the response was interrupted: {why}"));
         let mut body = Limited::new(response.into_body(), limits::HTTP_BODY_BYTES_MAX);
         let mut bytes = BytesMut::new();
         loop {
@@ -254,7 +254,7 @@ impl Http {
                 Ok(Some(Ok(frame))) => bytes.extend_from_slice(frame.data_ref().unwrap_or(&Bytes::new())),
                 Ok(Some(Err(error))) => return Err(broken(error.to_string())),
                 Ok(None) => return Ok(bytes.freeze()),
-                Err(_) => return Err(broken("nothing more came".to_owned())),
+                Err(_) => return Err(broken("no more data arrived".to_owned())),
             }
         }
     }
@@ -409,8 +409,8 @@ impl Http {
                 headers: head.headers,
                 body: body.to_bytes(),
             }),
-            Ok(Err(error)) => Err(failed(false, &format!("in the middle of the answer: {error}"))),
-            Err(_) => Err(failed(true, "the answer did not end in time")),
+            Ok(Err(error)) => Err(failed(false, &format!("the response was interrupted: {error}"))),
+            Err(_) => Err(failed(true, "timed out while reading the response")),
         }
     }
 
@@ -470,7 +470,7 @@ fn read_problem(response: &HttpResponse) -> Problem {
         let text = String::from_utf8_lossy(&response.body);
         let shown: String = text.chars().take(200).collect();
         let status = response.status;
-        let detail = format!("{} answered with status {status}: {shown}", response.address);
+        let detail = format!("{} responded with status {status}: {shown}", response.address);
         Problem {
             status,
             ..Problem::new(Code::Unrecognised, detail)

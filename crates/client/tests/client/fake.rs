@@ -19,7 +19,7 @@ const TEST_MAX: Duration = Duration::from_secs(30);
 pub async fn within<T>(environment: &Environment, future: impl Future<Output = T>) -> T {
     match environment::timeout(environment, TEST_MAX, future).await {
         Ok(value) => value,
-        Err(_) => panic!("the test waits for something that never comes"),
+        Err(_) => panic!("the test timed out"),
     }
 }
 
@@ -93,7 +93,7 @@ impl Fake {
         assert_eq!(&magic, frames::MAGIC);
         let (correlation, first) = connection.receive().await.unwrap();
         let FromClient::Hello(hello) = first else {
-            panic!("{first:?} is no Hello");
+            panic!("expected Hello, got {first:?}");
         };
         connection
             .send(correlation, FromServer::HelloAnswer(self.hello.clone()))
@@ -129,7 +129,7 @@ impl Connection {
     pub async fn submit(&mut self) -> (u64, Submit) {
         match self.receive().await {
             Some((correlation, FromClient::Submit(submit))) => (correlation, submit),
-            other => panic!("{other:?} is no command"),
+            other => panic!("expected Submit, got {other:?}"),
         }
     }
 
@@ -138,7 +138,7 @@ impl Connection {
             Some((correlation, FromClient::OpenSession)) => {
                 self.send(correlation, FromServer::SessionOpened(session)).await;
             }
-            other => panic!("{other:?} asks for no session"),
+            other => panic!("expected OpenSession, got {other:?}"),
         }
     }
 

@@ -334,7 +334,7 @@ async fn read_from_start_accepts_any_first_offset() {
         assert_eq!(events.offset(), Some(8));
         assert!(
             matches!(events.next().await, Err(Error::Unreadable { .. })),
-            "then without gaps"
+            "later offsets must have no gaps"
         );
     };
     play(&environment, callers, node).await;

@@ -10,7 +10,7 @@ use crate::fake::{Connection, Fake, client_of, play};
 async fn asked(connection: &mut Connection) -> (u64, Get) {
     match connection.receive().await {
         Some((correlation, FromClient::Get(get))) => (correlation, get),
-        other => panic!("{other:?} is no read"),
+        other => panic!("expected Get, got {other:?}"),
     }
 }
 

@@ -132,7 +132,11 @@ async fn in_flight_bytes_are_limited() {
                 unanswered.push(connection.submit().await.0);
             }
             let sent = client.counts().attempts as usize;
-            assert_eq!(sent % fit, 0, "{sent} were sent when {fit} had room");
+            assert_eq!(
+                sent % fit,
+                0,
+                "{sent} requests were sent, but the limit allows {fit} at a time"
+            );
             for correlation in unanswered {
                 connection.applied(correlation, 9, "").await;
             }
@@ -287,7 +291,7 @@ async fn request_without_idempotency_key_is_not_resent() {
         drop(connection);
         loop {
             let sent = leader.accept().await.receive().await;
-            assert_eq!(sent, None, "it was sent again");
+            assert_eq!(sent, None, "the request was sent again");
         }
     };
     let result = play_until(&environment, client.forward(submit.clone()), server).await;

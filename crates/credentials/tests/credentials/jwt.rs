@@ -170,14 +170,17 @@ async fn key_files_are_parsed_and_reloaded() {
     let jwts = site.open(&first.jwk().to_string()).unwrap();
     let path = site.directory.path().join("keys");
     std::fs::write(&path, second.jwk().to_string()).unwrap();
-    assert!(jwts.read(&second.sign(&claims())).is_err(), "it has just looked");
+    assert!(
+        jwts.read(&second.sign(&claims())).is_err(),
+        "the reload interval has not elapsed"
+    );
     site.clock.0.store(1000, Ordering::Relaxed);
     assert!(jwts.read(&second.sign(&claims())).is_ok());
     std::fs::write(&path, "half").unwrap();
     site.clock.0.store(2000, Ordering::Relaxed);
     assert!(
         jwts.read(&second.sign(&claims())).is_ok(),
-        "what was read before goes on"
+        "the previous keys stay in use"
     );
 }
 

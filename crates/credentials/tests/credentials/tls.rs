@@ -202,7 +202,7 @@ async fn certificate_is_replaced_without_restart() {
     assert!(expired.unwrap_err().0.contains("it has expired"));
     std::fs::write(site.path("a.crt"), "half a file").unwrap();
     site.clock.0.fetch_add(2000, Ordering::Relaxed);
-    assert_eq!(a.own().unwrap().name, "a", "what was there before goes on");
+    assert_eq!(a.own().unwrap().name, "a", "the previous certificate stays in use");
     site.node("a", 10);
     site.clock.0.fetch_add(2000, Ordering::Relaxed);
     assert_eq!(connect(&client, "127.0.0.1:1", (&a, Purpose::Clients)).await, Ok(None));
@@ -242,7 +242,7 @@ async fn common_file_formats_are_accepted() {
             opened(&std::fs::read(site.path("b.crt")).unwrap()),
             Err(Error::Unusable(_))
         ),
-        "another's key"
+        "the key belongs to another certificate"
     );
 }
 

@@ -109,8 +109,9 @@ impl Connection {
                         self.control(Body::ChangeAccess(ChangeAccess::Disallow { to, grant }))
                             .await
                     }
-                    false => Err(Code::POLICY_VIOLATION
-                        .because(format!("it comes with a role: seachange role take {role} {to}"))),
+                    false => Err(Code::POLICY_VIOLATION.because(format!(
+                        "the grant belongs to a role; to revoke that role, run: seachange role take {role} {to}"
+                    ))),
                 };
                 deleted.push((done.into(), acl));
             }
@@ -122,7 +123,7 @@ impl Connection {
 
 fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'static str> {
     if entry.permission != ALLOW || entry.host.as_deref() != Some("*") {
-        return Err("grants only allow, and from every host: use ALLOW and the host *");
+        return Err("deny rules and host restrictions are not supported: use ALLOW and the host *");
     }
     let to = match entry
         .principal
@@ -132,7 +133,7 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
         Some(("User", "ANONYMOUS")) => Holder::from(ANONYMOUS),
         Some(("User", name)) if name != "*" => Holder::Principal { name: name.to_owned() },
         Some(("Group", name)) => Holder::Group { name: name.to_owned() },
-        _ => return Err("name one principal as User:NAME, or a group as Group:NAME"),
+        _ => return Err("specify one principal as User:NAME, or a group as Group:NAME"),
     };
     let name = resource.name.as_deref().unwrap_or_default();
     let names = match resource.pattern {
@@ -140,7 +141,8 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
         PREFIXED if !name.is_empty() => Pattern::read(&format!("{name}*")),
         _ => None,
     };
-    let names = names.ok_or("a resource is LITERAL or PREFIXED, with a name of A-Z a-z 0-9 . _ -")?;
+    let names = names
+        .ok_or("the resource pattern must be LITERAL or PREFIXED, and its name may contain only A-Z a-z 0-9 . _ -")?;
     if matches!(entry.operation, DESCRIBE | DESCRIBE_CONFIGS | IDEMPOTENT_WRITE) {
         return Ok((to, vec![Grant::all(Right::See)]));
     }
@@ -168,7 +170,7 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
     });
     let grants = super::distinct(grants.collect());
     if grants.is_empty() {
-        Err("no grant stands for that operation on that kind of resource")
+        Err("no grant corresponds to this operation on this resource type")
     } else {
         Ok((to, grants))
     }

@@ -77,8 +77,10 @@ impl Connection {
         for (resource, asked) in resources {
             let done = async {
                 if resource.kind != TOPIC {
-                    return Err(Code::INVALID_REQUEST
-                        .because("only topics are configured here: use seachange settings for the cluster"));
+                    return Err(Code::INVALID_REQUEST.because(
+                        "only topics can be configured through the Kafka protocol: use seachange settings for \
+                             the cluster",
+                    ));
                 }
                 let topic = self
                     .broker
@@ -117,7 +119,7 @@ fn changed(
             words.extend(named.iter().filter(|_| operation == APPEND));
             Ok((name, Some(words.join(","))))
         }
-        _ => Err(Code::INVALID_CONFIG.because(format!("{name:?} is no list: set it, or delete it"))),
+        _ => Err(Code::INVALID_CONFIG.because(format!("{name:?} is not a list: use the set or delete operation"))),
     }
 }
 
@@ -162,6 +164,6 @@ fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedCon
                 fixed("num.partitions", &partitions.max(1)),
             ])
         }
-        _ => Err(Code::INVALID_REQUEST.because("only topics and members have configs")),
+        _ => Err(Code::INVALID_REQUEST.because("only topics and cluster members have configs")),
     }
 }

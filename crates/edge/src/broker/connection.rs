@@ -101,7 +101,7 @@ impl Connection {
         turns: mpsc::UnboundedSender<Turn>,
     ) -> Result<(), String> {
         let room = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
-        let unreadable = |error| format!("a request cannot be read: {error}");
+        let unreadable = |error| format!("cannot parse a request: {error}");
         while !self.is_refused
             && let Some(frame) = self.next_frame(&mut input).await?
         {
@@ -144,7 +144,8 @@ impl Connection {
         let length = length as usize;
         if length > bytes_max {
             return Err(format!(
-                "a request says that it has {length} bytes, and {bytes_max} are the most: is it Kafka's protocol?"
+                "a request declares a size of {length} bytes, but the limit is {bytes_max}: check that the \
+                     client uses the Kafka protocol"
             ));
         }
         // Grow the buffer as bytes arrive, instead of trusting the declared length.
@@ -152,7 +153,7 @@ impl Connection {
         let rest = async { while frame.has_remaining_mut() && matches!(input.read_buf(&mut frame).await, Ok(1..)) {} };
         timeout(environment, limits.frame_time_max, rest)
             .await
-            .map_err(|_| "a request did not arrive in time")?;
+            .map_err(|_| "timed out while reading a request")?;
         Ok((!frame.has_remaining_mut()).then(|| frame.into_inner().into()))
     }
 
@@ -166,7 +167,7 @@ impl Connection {
             return Ok(self.answer(header, request).await);
         }
         if self.sasl.is_some() {
-            return Err("it has not finished signing in".to_owned());
+            return Err("the client has not completed SASL authentication".to_owned());
         }
         let (doorkeeper, catalog) = (&self.broker.doorkeeper, self.broker.cluster.catalog());
         doorkeeper.require(&self.guest, &Wish::to(Right::See)).map_err(closes)?;

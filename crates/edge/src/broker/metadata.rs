@@ -74,7 +74,7 @@ impl Connection {
         if !catalog.has(Feature::Topics) {
             broker.tell_refused(
                 self.shown.peer,
-                "Kafka's clients need level 2 of the cluster: see seachange level",
+                "Kafka clients require cluster level 2: see seachange level",
             );
         }
         let nodes = distinct(members(&catalog).map(|(node, _)| node).chain([broker.node]).collect());

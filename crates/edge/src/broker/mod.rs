@@ -100,7 +100,7 @@ impl Broker {
     /// Logs why a request was rejected, for cases in which clients display only an error code. Rate-limited.
     fn tell_refused(&self, peer: SocketAddr, reason: &str) {
         if let Some(also) = self.told.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a Kafka client was refused");
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a Kafka client was rejected");
         }
     }
 

@@ -53,7 +53,8 @@ impl Packer {
         };
         if bytes > BATCH_BYTES_MAX {
             let why = format!(
-                "it would take {bytes} bytes in the log, and {BATCH_BYTES_MAX} are the most: send smaller batches"
+                "the operation needs {bytes} bytes in the log, but the limit is {BATCH_BYTES_MAX}: send smaller \
+                     batches"
             );
             return Err(Code::MESSAGE_TOO_LARGE.because(why));
         }

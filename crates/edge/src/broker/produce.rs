@@ -23,7 +23,7 @@ impl Connection {
     /// Returns the error for transactional requests. Its code is the closest match among those that all clients treat
     /// as fatal. The reason is also logged, because the Java client does not display it.
     pub(super) fn no_transactions(&self) -> Refusal {
-        let reason = "transactions are not supported: leave transactional.id out; idempotent producers work";
+        let reason = "transactions are not supported: remove transactional.id; idempotent producers are supported";
         self.broker.tell_refused(self.shown.peer, reason);
         Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.because(reason)
     }
@@ -61,7 +61,7 @@ impl Connection {
                     if code != Code::NONE && !is_answered {
                         // With `acks=0`, closing the connection is the only way to make the client rediscover the
                         // leader.
-                        return Err(format!("a batch with acks=0 was refused with error {}", code.0));
+                        return Err(format!("a batch with acks=0 was rejected with error {}", code.0));
                     }
                     add(
                         &mut response.topics,
@@ -92,7 +92,7 @@ impl Connection {
             Source::Plain(topic) => (topic, Wish::with(Right::Produce, name), topic.is_compacted()),
             Source::Commands { application } => (&Topic::default(), Wish::with(Right::Send, application), true),
             Source::Stream { .. } => {
-                let why = format!("{name} is written by its application alone: send commands to APP.commands.in");
+                let why = format!("only its application can write to {name}: send commands to APP.commands.in");
                 return Err(Code::INVALID_TOPIC_EXCEPTION.because(why));
             }
         };
@@ -114,7 +114,9 @@ impl Connection {
         } = checked?;
         if let (Source::Commands { application }, Load::Records { records }) = (source, &load) {
             if records.len() > COMMANDS_MAX {
-                return Err(Code::MESSAGE_TOO_LARGE.because(format!("a batch holds {COMMANDS_MAX} commands at most")));
+                return Err(
+                    Code::MESSAGE_TOO_LARGE.because(format!("a batch can contain at most {COMMANDS_MAX} commands"))
+                );
             }
             let caller = self.guest.asker.caller.as_ref();
             let permissions = records.iter().filter_map(|record| {
@@ -215,7 +217,7 @@ fn check(
     }
     let batch = Batch::take_within(&mut bytes, budget)?;
     if !bytes.is_empty() {
-        return Err(Code::INVALID_RECORD.because("a request has one batch for each partition"));
+        return Err(Code::INVALID_RECORD.because("a request must contain exactly one batch per partition"));
     }
     // Assign a timestamp to records that have none. Otherwise retention would treat them as expired.
     let created = batch
@@ -225,7 +227,7 @@ fn check(
     let ahead_ms = latest.0.saturating_sub(now.0);
     if let Some(most) = topic.number(Config::AHEAD_MS).filter(|most| ahead_ms > *most) {
         let why = format!(
-            "a timestamp lies {ahead_ms} ms ahead of the node's clock, and {} is {most}",
+            "a timestamp is {ahead_ms} ms ahead of the node's clock, but {} is {most}",
             Config::AHEAD_MS.name
         );
         return Err(Code::INVALID_TIMESTAMP.because(why));

@@ -50,8 +50,8 @@ impl Doorkeeper {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Refusal::new(
                 Code::Unavailable,
-                "as far as this node knows, these credentials are not good for that, but it is behind or has no leader; nothing was \
-                 done: send it again, or to another node",
+                "this node's state does not authorize these credentials, but the node is lagging or has no \
+                     leader; the request had no effect: retry here or on another node",
             )),
         }
     }

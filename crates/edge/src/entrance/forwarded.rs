@@ -36,7 +36,7 @@ impl Doorkeeper {
         // With this code the follower retries, normally over the peer connection, which carries the caller.
         Err(Refusal::new(
             Code::Unavailable,
-            format!("{reason}. Nothing was done. Send the request to the leader, or give every node a certificate"),
+            format!("{reason}. The request had no effect. Send it to the leader, or give every node a certificate"),
         ))
     }
 
@@ -108,7 +108,8 @@ impl Doorkeeper {
 
     fn reject_relayed(&self, shown: &Shown, reason: &str, remedy: &str) -> Refusal {
         self.refused_connection(shown.peer, reason);
-        let detail = format!("{reason}. Nothing was done. {remedy}, connect to the cluster directly, or use a token");
+        let detail =
+            format!("{reason}. The request had no effect. {remedy}, connect to the cluster directly, or use a token");
         Refusal::new(Code::Unauthenticated, detail)
     }
 }

@@ -175,7 +175,7 @@ mod tests {
         assert_eq!((list[1].0.from.as_str(), list[1].1.count), ("10.0.0.0", 2));
         assert!(
             list.iter().all(|(attempt, _)| attempt.from != "10.0.0.1"),
-            "the one of longest ago makes room"
+            "the oldest record must be evicted"
         );
     }
 }

@@ -46,7 +46,7 @@ impl Doorkeeper {
 
     fn sasl_step(&self, shown: &Shown, expected: Sasl, message: &str) -> Result<(SaslStep, String), Cause> {
         let now = TimeMs(self.environment.clock.wall_ms());
-        let malformed = || "the message is none of its SASL mechanism".to_owned();
+        let malformed = || "the message is not valid for the selected SASL mechanism".to_owned();
         let by_token = |token: Option<&str>| {
             self.by_authorization(shown, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
         };
@@ -84,7 +84,7 @@ impl Doorkeeper {
                 });
                 // Do not log the user name, because the client may have put the token there.
                 let (id, token, answer) =
-                    proven.ok_or("the SCRAM password is no token of the principal that the user name names")?;
+                    proven.ok_or("the SCRAM password is not a token of the principal given as the user name")?;
                 let (caller, expires) = holder_of(*id, token, now)?;
                 ((Some(caller), expires), answer)
             }

@@ -51,7 +51,7 @@ pub(crate) struct Held {
 
 impl std::fmt::Debug for Held {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("Held").field(&self.whose).finish()
+        formatter.debug_tuple("QuotaPermit").field(&self.whose).finish()
     }
 }
 
@@ -120,7 +120,7 @@ impl Shares {
                 begins
             });
             if begins > now + SHARE_WAIT_MAX {
-                return Err(too_much(guest, &format!("{rate} requests a second to this node")));
+                return Err(too_much(guest, &format!("{rate} requests per second to this node")));
             }
             if begins > now {
                 self.environment.clock.sleep_until(begins).await;
@@ -147,10 +147,7 @@ impl Shares {
                 }));
             }
             if self.environment.clock.now() >= until {
-                return Err(too_much(
-                    guest,
-                    &format!("{most} bytes that this node has not answered"),
-                ));
+                return Err(too_much(guest, &format!("{most} in-flight bytes on this node")));
             }
             self.environment.sleep(SHARE_PAUSE).await;
         }
@@ -182,7 +179,7 @@ fn whose(guest: &Guest) -> Whose {
 
 fn too_much(guest: &Guest, what: &str) -> Refusal {
     let name = guest.asker.name();
-    let why = format!("{name} has {what}, as much as one may, and nothing was done: send it again after a pause");
+    let why = format!("{name} has reached its limit of {what}, so the request had no effect: retry after a delay");
     Refusal::new(Code::Overloaded, why)
 }
 
@@ -219,11 +216,11 @@ mod tests {
         let ask = |name: &str, requests| shares.ask(&guest(name), (requests, 0), &set).now_or_never();
         assert!(
             ask("greedy", 100).is_some_and(|asked| asked.is_ok()),
-            "a second's worth at once"
+            "a one-second burst must be admitted"
         );
         assert!(
             ask("greedy", 2000).is_some_and(|asked| asked.is_ok()),
-            "the next one pays for it"
+            "an oversized request must be admitted and charged to later requests"
         );
         let late = ask("greedy", 1);
         assert!(late.is_some_and(|asked| asked.is_err_and(|refusal| refusal.code() == Code::Overloaded)));
@@ -246,8 +243,8 @@ mod tests {
 
         let set = catalog(Setting::PrincipalBytes, 1000);
         let ask = |bytes| shares.ask(&guest("ada"), (1, bytes), &set).now_or_never();
-        let large = ask(5000).expect("alone it goes").unwrap();
-        assert!(ask(1).is_none(), "it waits");
+        let large = ask(5000).expect("an oversized request must be admitted alone").unwrap();
+        assert!(ask(1).is_none(), "the request must wait");
         drop(large);
         let _some = ask(600).unwrap().unwrap();
         assert!(ask(401).is_none() && ask(400).is_some());

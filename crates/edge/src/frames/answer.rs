@@ -39,7 +39,7 @@ impl Frames {
             Asked::OpenSession(correlation) => (correlation, self.open_session(guest).await, &self.sessions),
             Asked::Get(correlation, get) => (correlation, self.get(get, guest).await, &self.gets),
             Asked::SecondHello(correlation) => {
-                let refusal = Refusal::malformed("a second Hello on one connection: say it once");
+                let refusal = Refusal::malformed("received a second Hello: send only one per connection");
                 (correlation, Err(refusal), &self.sessions)
             }
         };
@@ -200,7 +200,7 @@ impl Frames {
             Ok(Err(error)) => Err(codes::of_read(&error)),
             Err(_) => Err(Refusal::new(
                 Code::Timeout,
-                format!("the read was not answered within {limit:?}: ask again, or at another node"),
+                format!("the read timed out after {limit:?}: retry here or on another node"),
             )),
         }
     }
@@ -236,7 +236,7 @@ impl Frames {
 fn handed_over() -> Refusal {
     Refusal::new(
         Code::Unavailable,
-        "another cluster has taken over, and nothing was done: connect anew, and the request goes there",
+        "another cluster has taken over, so the request had no effect: reconnect to reach that cluster",
     )
 }
 

@@ -177,7 +177,8 @@ impl Reading {
 fn stops() -> FromServer {
     error_answer(&Refusal::new(
         Code::Unavailable,
-        "this node stops answering here, and nothing was done: connect anew, or to another node",
+        "this node no longer serves this connection, so the request had no effect: reconnect here or to another \
+             node",
     ))
 }
 
@@ -216,9 +217,9 @@ impl<'a> Patience<'a> {
                 false => 0,
             };
             let reason = if no_read && no_write && nothing_runs && pipe.has_partial_frame() {
-                format!("the rest of a frame did not come within {limit:?}")
+                format!("the rest of a frame did not arrive within {limit:?}")
             } else if limit * self.idle_ticks >= self.frames.limits.idle_time_max {
-                "it was idle for too long".to_owned()
+                "the connection was idle for too long".to_owned()
             } else {
                 continue;
             };

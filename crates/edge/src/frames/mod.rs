@@ -95,7 +95,7 @@ impl Frames {
         .await
         {
             Ok(greeted) => greeted,
-            Err(_) => Err("the first frame did not come in time".to_owned()),
+            Err(_) => Err("timed out waiting for the first frame".to_owned()),
         };
         let ended = match greeted {
             Ok((mut hello, guest)) => {
@@ -168,7 +168,7 @@ impl Frames {
     async fn greet(&self, pipe: &mut Pipe, shown: &Shown) -> Result<(Hello, Guest), String> {
         let first = match pipe.next_frame().await {
             Ok(Some(frame)) => FromClient::decode(&frame),
-            Ok(None) => return Err("it ended before its first frame".into()),
+            Ok(None) => return Err("the connection ended before its first frame".into()),
             Err(pipe::Error::Frame(error)) => Err(error),
             Err(pipe::Error::Io(error)) => return Err(error.to_string()),
         };
@@ -182,7 +182,7 @@ impl Frames {
                 Err(refusal) => refusal,
             },
             Ok(FromClient::Submit(_) | FromClient::OpenSession | FromClient::Get(_)) => {
-                Refusal::malformed("the first frame must be a Hello, which says what version the client speaks")
+                Refusal::malformed("the first frame must be a Hello, which specifies the client's protocol version")
             }
             Err(error) => Refusal::malformed(error.to_string()),
         };
@@ -213,8 +213,8 @@ impl Frames {
             return Err(Refusal::new(
                 Code::VersionUnsupported,
                 format!(
-                    "the client speaks versions {} to {} of the client protocol and this node {VERSION_MIN} to \
-                     {VERSION_MAX}: use a client of this node's release ({})",
+                    "the client supports versions {} to {} of the client protocol, but this node supports \
+                         {VERSION_MIN} to {VERSION_MAX}: use a client of this node's release ({})",
                     hello.version_min, hello.version_max, self.binary
                 ),
             ));
@@ -223,7 +223,7 @@ impl Frames {
         if status.cluster.0 == 0 {
             return Err(Refusal::new(
                 Code::Unavailable,
-                "this node is not part of a cluster yet: wait until it has joined one, or go to another node",
+                "this node is not part of a cluster yet: wait until it has joined one, or connect to another node",
             ));
         }
         let catalog = self.cluster.catalog();
@@ -234,7 +234,8 @@ impl Frames {
             return Err(Refusal::new(
                 Code::WrongCluster,
                 format!(
-                    "the client belongs to cluster {wanted:016x} and this node to {:016x}: check the address",
+                    "the client belongs to cluster {wanted:016x}, but this node belongs to {:016x}: check the \
+                         address",
                     status.cluster.0
                 ),
             ));

@@ -103,11 +103,13 @@ impl Pipe {
         // response.
         let instead = FromServer::Error(ErrorAnswer {
             code: Code::Internal,
-            detail: format!("the answer does not fit: {error}; it was applied, read its effects from the state"),
+            detail: format!(
+                "the response is too large: {error}; the request was applied, so read its effects from the state"
+            ),
             leader_http: None,
         });
         if let Err(error) = instead.encode(correlation, &mut self.output) {
-            tracing::error!(%error, "an answer was lost because even its replacement is no frame");
+            tracing::error!(%error, "a response was lost because its replacement error could not be encoded either");
         }
     }
 

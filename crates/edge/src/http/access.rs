@@ -27,7 +27,7 @@ problems!(pub(super) ChangeProblems: WRITE, &[Code::ChangeRefused]);
 /// Show the caller's identity and whether credentials are required
 #[utoipa::path(
     get, path = "/v1/access", tag = "access", operation_id = "show_access",
-    responses((status = 200, description = "As the node knows you.", body = AccessInfo), ShowProblems),
+    responses((status = 200, description = "The caller's identity as authenticated by this node, and whether credentials are required.", body = AccessInfo), ShowProblems),
 )]
 pub(super) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -47,8 +47,8 @@ pub(super) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
 /// clients that a node would reject.
 #[utoipa::path(
     put, path = "/v1/access", tag = "access", operation_id = "change_access",
-    request_body(content = AccessRequest, description = "Whether they are.", example = json!({"required": true})),
-    responses((status = 200, description = "The entry.", body = AccessChanged), ChangeProblems),
+    request_body(content = AccessRequest, description = "Whether to require credentials.", example = json!({"required": true})),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
 pub(super) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
@@ -62,7 +62,7 @@ pub(super) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result
 #[utoipa::path(
     get, path = "/v1/access/check", tag = "access", operation_id = "check_access",
     params(AccessCheckParameters),
-    responses((status = 200, description = "Yes or no.", body = AccessCheck), ShowProblems),
+    responses((status = 200, description = "Whether the permission is granted, and by which role.", body = AccessCheck), ShowProblems),
 )]
 pub(super) async fn check(
     State(api): State<Arc<Api>>,
@@ -121,7 +121,7 @@ impl Parameters for AccessCheckParameters {
 /// them. Each node has its own list, which is reset when the node restarts.
 #[utoipa::path(
     get, path = "/v1/access/refused", tag = "access", operation_id = "list_refused",
-    responses((status = 200, description = "The latest first.", body = RefusedList), ShowProblems),
+    responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), ShowProblems),
 )]
 pub(super) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
     let listed = api.doorkeeper.refused.list().into_iter();
@@ -144,7 +144,7 @@ pub(super) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
 /// sent this request within one hour, the owner of any member can create a new administrator with `POST /v1/tokens`.
 #[utoipa::path(
     post, path = "/v1/access/recover", tag = "access", operation_id = "recover_access",
-    responses((status = 200, description = "Who has said it.", body = AccessRecovery), ChangeProblems),
+    responses((status = 200, description = "The number of owners that have reported the loss, and the number required.", body = AccessRecovery), ChangeProblems),
 )]
 pub(super) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;

@@ -27,7 +27,7 @@ problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::U
 /// List applications
 #[utoipa::path(
     get, path = "/v1/apps", tag = "applications", operation_id = "list_applications",
-    responses((status = 200, description = "By name.", body = ApplicationList), ListProblems),
+    responses((status = 200, description = "The applications, ordered by name.", body = ApplicationList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ApplicationList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;

@@ -42,8 +42,8 @@ problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::Mig
 #[utoipa::path(
     post, path = "/v1/apps/{app}/blobs", tag = "commands", operation_id = "store_blob",
     params(("app" = String, Path, description = "The application's name.", example = "resources")),
-    request_body(content = Vec<u8>, description = "The bytes.", content_type = "application/octet-stream"),
-    responses((status = 200, description = "The reference.", body = Blob), StoreProblems),
+    request_body(content = Vec<u8>, description = "The blob's content.", content_type = "application/octet-stream"),
+    responses((status = 200, description = "The reference to the blob.", body = Blob), StoreProblems),
 )]
 pub(super) async fn store(
     State(api): State<Arc<Api>>,
@@ -74,7 +74,7 @@ pub(super) async fn store(
         ConsistencyParameter,
     ),
     responses(
-        (status = 200, description = "The bytes.", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 200, description = "The blob's content.", body = Vec<u8>, content_type = "application/octet-stream"),
         ReadProblems,
     ),
 )]
@@ -94,7 +94,7 @@ pub(super) async fn read_field(
     // The rest of a collection's row is JSON that a user wrote, and can name any file.
     let found = found.filter(|_| pointer == DOCUMENT_FILE || !api.cluster.catalog().is_builtin_documents(&application));
     let Some(blob) = found.and_then(|found| Blob::deserialize(found).ok()) else {
-        let why = format!("the row's document refers to no large value in its field {field:?}");
+        let why = format!("the field {field:?} of the row's document does not reference a blob");
         return Err(Refusal::new(Code::RowNotFound, why).at(Index(answer.index)));
     };
     // Read the first chunk now, so that a missing blob is reported before the response starts.
@@ -112,8 +112,8 @@ fn check_media(headers: &HeaderMap) -> Result<(), Refusal> {
     match media.to_ascii_lowercase().starts_with(b"multipart/") {
         true => Err(Refusal::new(
             Code::UnsupportedMediaType,
-            "a form is no document; nothing was done: send the file alone, with its own content type \
-             (curl --data-binary @FILE -H 'content-type: image/png')",
+            "multipart forms are not supported, so the request had no effect: send the file as the request body, \
+                 with its own content type (curl --data-binary @FILE -H 'content-type: image/png')",
         )),
         false => Ok(()),
     }
@@ -123,7 +123,7 @@ fn check_media(headers: &HeaderMap) -> Result<(), Refusal> {
 pub(super) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl Sized + use<'a>, Refusal> {
     check_media(headers)?;
     let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.blobs.acquire()).await else {
-        let why = "other files are being taken in".to_owned();
+        let why = "too many uploads are in progress".to_owned();
         return Err(codes::of_submit(&SubmitError::Overloaded(why)));
     };
     Ok(permit)
@@ -145,7 +145,7 @@ impl Upload {
     ) -> Result<Upload, Refusal> {
         let expected = Expected {
             bytes_max: BLOB_BYTES_MAX,
-            what: "a large value",
+            what: "a blob",
             as_is: true,
         };
         let asked = Asked::of(&request);
@@ -212,7 +212,7 @@ async fn repeatable_id(api: &Api, claim: Claim, request: &Forward) -> Result<Dig
     let stopped = |_| {
         Refusal::new(
             Code::Unavailable,
-            "this node is stopping; nothing was done. Use another node",
+            "this node is stopping, so the request had no effect. Use another node",
         )
     };
     let content = receiver.await.map_err(stopped)?;
@@ -256,8 +256,8 @@ async fn require_own_session(api: &Api, application: &str, claim: Claim, request
 /// Adds a hint to the error if the application does not support blobs.
 fn without_pieces(mut refusal: Refusal) -> Refusal {
     if refusal.0.code == Code::UnknownCommand {
-        refusal.0.detail +=
-            ". Its manifest needs the command \"piece\" and the table \"pieces\" to take large values (sdk::Blob)";
+        refusal.0.detail += ". Its manifest must declare the command \"piece\" and the table \"pieces\" to accept blobs \
+                 (sdk::Blob)";
     }
     refusal
 }
@@ -298,7 +298,7 @@ async fn read(api: &Api, application: String, value: &Blob, place: u32) -> Resul
         Ok(answer) => match answer.value {
             ReadValue::Document(Some(piece)) => Ok(piece),
             _ => Err(std::io::Error::other(
-                "some of the value is not there: it was not kept, or was deleted or replaced while it was read",
+                "part of the blob is missing: it has expired, or was deleted or replaced during the read",
             )),
         },
         Err(refusal) => Err(std::io::Error::other(refusal.0.detail)),

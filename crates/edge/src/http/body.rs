@@ -62,17 +62,17 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), Refus
 fn unsupported(announced: &str, media: Media) -> Refusal {
     let what = match media {
         Media::Json => {
-            "send application/json; many commands at once, as application/x-ndjson, go to \
-             POST /v1/apps/{app}/commands"
+            "send application/json, or send a batch of commands as application/x-ndjson to POST \
+                 /v1/apps/{app}/commands"
         }
         Media::Lines => {
-            "send application/x-ndjson, a command on each line; one command alone goes to \
-             POST /v1/apps/{app}/commands/{command}"
+            "send application/x-ndjson with one command per line, or send a single command to POST \
+                 /v1/apps/{app}/commands/{command}"
         }
     };
     Refusal::new(
         Code::UnsupportedMediaType,
-        format!("the content type {announced:?} is not taken here, and nothing was done: {what}"),
+        format!("the content type {announced:?} is not supported by this route, so the request had no effect: {what}"),
     )
 }
 
@@ -128,7 +128,7 @@ pub(crate) async fn read(
             bytes => Ok(bytes),
         },
         Ok(Err(Ended::Broken(why))) => Err(Refusal::malformed(format!(
-            "the body could not be read: {why}; nothing was done"
+            "the body could not be read: {why}; the request had no effect"
         ))),
         Ok(Err(Ended::Past(read))) => {
             // Drain the body, because closing a socket with unread data could make the client miss the error response.
@@ -137,7 +137,7 @@ pub(crate) async fn read(
             Err(too_large(what, bytes_max))
         }
         Err(_) => Err(Refusal::malformed(format!(
-            "the body did not arrive within {} s; nothing was done: send it again",
+            "the body did not arrive within {} s, so the request had no effect: send it again",
             limits.body_time_max.as_secs()
         ))),
     }
@@ -155,8 +155,8 @@ fn is_gzip_encoded(headers: &HeaderMap) -> Result<bool, Refusal> {
             b"gzip" | b"x-gzip" if !is_gzip => is_gzip = true,
             _ => {
                 let why = format!(
-                    "the content encoding {encoding:?} is not supported, and nothing was done: send the body \
-                     uncompressed, or compressed once with gzip"
+                    "the content encoding {encoding:?} is not supported, so the request had no effect: send the \
+                         body uncompressed, or compressed once with gzip"
                 );
                 return Err(Refusal::new(Code::UnsupportedMediaType, why));
             }
@@ -179,7 +179,7 @@ async fn decompress(api: &Api, packed: Bytes, bytes_max: usize, what: &str) -> R
             compression::Error::Expired => (Code::Overloaded, ": retry, or send it uncompressed"),
             compression::Error::Corrupt(_) => (Code::Malformed, ""),
         };
-        let why = format!("the gzip body cannot be decompressed: {error}; nothing was done{advice}");
+        let why = format!("the gzip body cannot be decompressed: {error}; the request had no effect{advice}");
         Refusal::new(code, why)
     })
 }
@@ -247,6 +247,6 @@ async fn discard(body: &mut Body, bytes_max: usize) {
 fn too_large(what: &str, bytes_max: usize) -> Refusal {
     Refusal::new(
         Code::TooLarge,
-        format!("{what} may have {bytes_max} bytes and this one has more; nothing was done"),
+        format!("{what} must not exceed {bytes_max} bytes; the request had no effect"),
     )
 }

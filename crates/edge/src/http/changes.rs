@@ -38,7 +38,7 @@ problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::Chan
 /// List the retained application changes
 #[utoipa::path(
     get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
-    responses((status = 200, description = "By id.", body = ChangeList), ListProblems),
+    responses((status = 200, description = "The changes, ordered by id.", body = ChangeList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -58,7 +58,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
 /// changes, because clients of the first release support no other kind.
 #[utoipa::path(
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
-    responses((status = 200, description = "By id.", body = AnyChangeList), ListProblems),
+    responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), ListProblems),
 )]
 pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -143,7 +143,7 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
     plan.manifest
         .check()
-        .map_err(|error| Refusal::new(Code::ManifestInvalid, format!("{error}; nothing was done")))?;
+        .map_err(|error| Refusal::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
     programs::require(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let body = match safeguards.is_none() {
         true => Body::PlanApplication(plan),
@@ -163,8 +163,8 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
         ("change" = u64, Path, description = "The change's id.", example = 5),
         ("step" = String, Path, description = "`approve`, `revert`, `finalize`, `confirm` or `abort`.", example = "finalize"),
     ),
-    request_body(content = Option<StepRequest>, description = "Why; may be left out.", example = json!({"reason": "it works"})),
-    responses((status = 200, description = "The entry of the step.", body = StepTaken), StepProblems),
+    request_body(content = Option<StepRequest>, description = "An optional reason.", example = json!({"reason": "it works"})),
+    responses((status = 200, description = "The index of the log entry that applied the step.", body = StepTaken), StepProblems),
 )]
 pub(super) async fn step(
     State(api): State<Arc<Api>>,
@@ -174,7 +174,7 @@ pub(super) async fn step(
     let step = step_named(&step)?;
     body::check_media(request.headers(), Media::Json)?;
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
-    let asked: StepRequest = parse_or_nothing(&request.body, "a step, {\"reason\"} or nothing")?;
+    let asked: StepRequest = parse_or_nothing(&request.body, "a step, {\"reason\"} or an empty body")?;
     let body = Body::ChangeStep(ChangeStep {
         change: ChangeId(id),
         step,
@@ -197,7 +197,7 @@ pub(super) fn step_named(name: &str) -> Result<Step, Refusal> {
         "abort" => Ok(Step::Abort),
         other => Err(Refusal::new(
             Code::NotFound,
-            format!("there is no step {other:?}: a change takes approve, revert, finalize, confirm and abort"),
+            format!("unknown step {other:?}: the steps are approve, revert, finalize, confirm and abort"),
         )),
     }
 }
@@ -210,8 +210,8 @@ pub(super) fn step_named(name: &str) -> Result<Step, Refusal> {
 #[utoipa::path(
     post, path = "/v1/changes/{change}/without", tag = "changes", operation_id = "change_without",
     params(("change" = u64, Path, description = "The change's id.", example = 5)),
-    request_body(content = WithoutRequest, description = "Their names.", example = json!({"nodes": ["c"]})),
-    responses((status = 200, description = "The entry.", body = StepTaken), StepProblems),
+    request_body(content = WithoutRequest, description = "The names of the unavailable voters.", example = json!({"nodes": ["c"]})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = StepTaken), StepProblems),
 )]
 pub(super) async fn without(
     State(api): State<Arc<Api>>,
@@ -240,10 +240,11 @@ pub(super) async fn without(
     get, path = "/v1/changes/{change}/watch", tag = "changes", operation_id = "watch_change",
     params(("change" = u64, Path, description = "The change's id.", example = 5)),
     responses(
-        (status = 200, description = "Records, as they come.", content(
+        (status = 200, description = "A stream of change records.", content(
             (ChangeRecord = "application/x-ndjson"), (ChangeRecord = "text/event-stream"),
         )),
-        (status = 204, description = "Server-sent events that are resumed: the change has ended, and its last record came."),
+        (status = 204, description = "The request resumes server-sent events, but the change has ended and the client already has its last \
+             record."),
         ShowProblems,
     ),
 )]
@@ -276,7 +277,7 @@ pub(super) async fn watch(
 fn unknown(id: u64) -> Refusal {
     Refusal::new(
         Code::UnknownChange,
-        format!("there is no change {id}, or it is no longer kept: `GET /v1/changes` lists them"),
+        format!("change {id} does not exist or is no longer retained: `GET /v1/changes` lists the changes"),
     )
 }
 
@@ -290,7 +291,8 @@ pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
         let is_schema = |spec: &wire::SchemaSpec| spec.schema.is_object() || spec.schema.is_boolean();
         if let Some(spec) = command.schemas.iter().find(|spec| !is_schema(spec)) {
             return Err(Refusal::malformed(format!(
-                "the schema of version {} of command {} is none: `schema` is an object, or true or false; nothing was done",
+                "the schema of version {} of command {} is invalid: `schema` must be an object or a boolean; the \
+                     request had no effect",
                 spec.version, command.name
             )));
         }
@@ -300,7 +302,7 @@ pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
         check_numbers([asked.commands, asked.for_ms, asked.one_in, asked.differences_max])?;
     }
     let contract = apps::read_contract(&plan.manifest)
-        .map_err(|why| Refusal::malformed(format!("the manifest: {why}; nothing was done")))?;
+        .map_err(|why| Refusal::malformed(format!("invalid manifest: {why}; the request had no effect")))?;
     let mut safeguards = Safeguards {
         confirm_within_ms: plan.confirm_within_ms,
         revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
@@ -327,7 +329,7 @@ fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Co
         CodeSource::Module { digest, meter } => Ok(machine::Code::Wasm {
             module: Digest::parse(&digest).ok_or_else(|| {
                 Refusal::malformed(format!(
-                    "{digest:?} is no SHA-256: give 64 hexadecimal digits; nothing was done"
+                    "{digest:?} is not a SHA-256 digest: specify 64 hexadecimal digits; the request had no effect"
                 ))
             })?,
             meter: meter.map_or(meter_default, MeterNumber),

@@ -59,7 +59,7 @@ problems!(ChangeProblems: WRITE, &[
 /// List collections
 #[utoipa::path(
     get, path = "/v1/collections", tag = "documents", operation_id = "list_collections",
-    responses((status = 200, description = "By name.", body = CollectionList), ListProblems),
+    responses((status = 200, description = "The collections, ordered by name.", body = CollectionList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -73,8 +73,8 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionL
 /// Show a collection
 #[utoipa::path(
     get, path = "/v1/collections/{collection}", tag = "documents", operation_id = "show_collection",
-    params(("collection" = String, Path, description = "Its name.", example = "books")),
-    responses((status = 200, description = "What it keeps and takes.", body = Collection), ShowProblems),
+    params(("collection" = String, Path, description = "The collection's name.", example = "books")),
+    responses((status = 200, description = "The collection and its rules.", body = Collection), ShowProblems),
 )]
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
@@ -96,13 +96,14 @@ pub(super) async fn show(
 /// The response includes ids, values and counts of documents only if the caller may read the collection.
 #[utoipa::path(
     put, path = "/v1/collections/{collection}", tag = "documents", operation_id = "set_collection",
-    params(("collection" = String, Path, description = "Its name.", example = "books"), SetParameters),
-    request_body(content = Option<CollectionRules>, description = "What it keeps and takes. Left out, it is made where there is none, and stays as it is.", example = json!({
+    params(("collection" = String, Path, description = "The collection's name.", example = "books"), SetParameters),
+    request_body(content = Option<CollectionRules>, description = "The collection's rules. Without a body, a missing collection is created and an existing one is left \
+         unchanged.", example = json!({
         "indexes": [{"name": "author", "fields": ["author"]}], "versions": 10
     })),
     responses(
-        (status = 200, description = "It is so.", body = CollectionChanged),
-        (status = 202, description = "It will be: the change goes on.", body = CollectionChanged),
+        (status = 200, description = "The change is complete.", body = CollectionChanged),
+        (status = 202, description = "The change was accepted and is still in progress.", body = CollectionChanged),
         ChangeProblems,
     ),
 )]
@@ -181,7 +182,7 @@ impl SetParameters {
             Some(b"true") => true,
             Some(_) => {
                 return Err(Refusal::malformed(
-                    "shorten_expiry must be true or false; nothing was done",
+                    "shorten_expiry must be true or false; the request had no effect",
                 ));
             }
         };
@@ -196,10 +197,10 @@ impl SetParameters {
 /// rejected request deletes nothing.
 #[utoipa::path(
     delete, path = "/v1/collections/{collection}", tag = "documents", operation_id = "drop_collection",
-    params(("collection" = String, Path, description = "Its name.", example = "books"), DropParameters),
+    params(("collection" = String, Path, description = "The collection's name.", example = "books"), DropParameters),
     responses(
-        (status = 200, description = "It is gone.", body = CollectionChanged),
-        (status = 202, description = "It will be: the change goes on.", body = CollectionChanged),
+        (status = 200, description = "The collection has been dropped.", body = CollectionChanged),
+        (status = 202, description = "The drop was accepted and is still in progress.", body = CollectionChanged),
         ChangeProblems,
     ),
 )]
@@ -285,27 +286,31 @@ pub(super) async fn require_with(
         true => Ok(()),
         false => Err(Refusal::new(
             Code::Unavailable,
-            format!("collection {name} is not made yet; nothing was written: send it again after a pause"),
+            format!("collection {name} is still being created, so nothing was written: retry after a delay"),
         )),
     }
 }
 
 pub(super) fn unknown(name: &str) -> Refusal {
-    let detail = format!("there is no collection {name:?}: `GET /v1/collections` lists those there are");
+    let detail = format!("collection {name:?} does not exist: `GET /v1/collections` lists the collections");
     Refusal::new(Code::UnknownTable, detail)
 }
 
 /// Rejects an invalid or reserved collection name.
 fn check(name: &str) -> Result<(), Refusal> {
     if !machine::manifest::is_name(name) {
-        let why = format!("{name:?} can name no collection: use a-z 0-9 - _, a letter first; nothing was done");
+        let why = format!(
+            "{name:?} is not a valid collection name: start with a letter, and use only a-z 0-9 - _; the request had \
+             no effect"
+        );
         return Err(Refusal::new(Code::UnknownTable, why));
     }
     match OWN.contains(&name) {
         true => Err(Refusal::new(
             Code::UnknownTable,
             format!(
-                "{name:?} has what belongs to documents of all collections: name this one otherwise; nothing was done"
+                "{name:?} is reserved for an internal table: choose another collection name; the request had no \
+                     effect"
             ),
         )),
         false => Ok(()),
@@ -472,7 +477,7 @@ async fn change(
         if catalog.cluster.level == Level(0) {
             // A new cluster briefly has a leader but not yet its first entry, which sets the level.
             if api.environment.clock.now() > deadline {
-                let why = "the cluster is only beginning; nothing was done: send this again after a pause";
+                let why = "the cluster is still initializing, so the request had no effect: retry after a delay";
                 return Err(Refusal::new(Code::Unavailable, why));
             }
             api.environment.sleep(REROUTE_PAUSE).await;
@@ -487,7 +492,8 @@ async fn change(
             }
             if api.environment.clock.now() > deadline {
                 let why = format!(
-                    "another change of the collections, {id}, is under way: `GET /v1/changes/{id}` says what it waits for; nothing was done"
+                    "change {id} of the collections is still in progress, so the request had no effect: `GET \
+                         /v1/changes/{id}` shows its blockers"
                 );
                 return Err(Refusal::new(Code::ChangeRefused, why));
             }
@@ -540,7 +546,7 @@ async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Chan
         let done = match stage {
             Some(Stage::Finalized) => true,
             Some(Stage::Aborted | Stage::Reverted) => {
-                let why = format!("change {id} was given up by somebody; nothing was done");
+                let why = format!("change {id} was aborted or reverted, so the request had no effect");
                 return Err(Refusal::new(Code::ChangeRefused, why));
             }
             Some(Stage::Preparing | Stage::Ready | Stage::Switched) | None => false,
@@ -550,7 +556,7 @@ async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Chan
             abort(api, headers, id).await?;
             return Err(Refusal::new(
                 Code::DocumentDuplicate,
-                format!("{why}; nothing was done"),
+                format!("{why}; the request had no effect"),
             ));
         }
         if done || api.environment.clock.now() > deadline {

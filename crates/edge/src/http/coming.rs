@@ -117,9 +117,8 @@ async fn here(api: &Api, id: ChangeId) -> Result<(), Refusal> {
             return Ok(());
         }
         if api.environment.clock.now() > deadline {
-            let why = format!(
-                "tables that are new in the other cluster come first, by migration {id}: ask again once all is here"
-            );
+            let why =
+                format!("migration {id} is still copying the source cluster's new tables: retry when it has finished");
             return Err(Refusal::new(Code::ChangeRefused, why));
         }
         api.environment.sleep(REROUTE_PAUSE).await;

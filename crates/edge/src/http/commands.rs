@@ -57,11 +57,11 @@ impl Parameters for CommandParameters {
         ("command" = String, Path, description = "The command's name.", example = "open"),
         CommandParameters,
         ("Seachange-Session" = Option<u64>, Header, description = "The session that the command belongs to."),
-        ("Seachange-Sequence" = Option<u64>, Header, description = "Its sequence in the session, from 1."),
+        ("Seachange-Sequence" = Option<u64>, Header, description = "The command's sequence number in the session, starting at 1."),
     ),
     request_body(content = serde_json::Value, description = "The command's payload, at most 1 MiB.",
         content_type = "application/json", example = json!({"id": "ada", "owner": "Ada Lovelace", "balance": 1050})),
-    responses((status = 200, description = "Applied, or refused by the application.", body = CommandReply), Problems),
+    responses((status = 200, description = "The command was applied, or the application refused it.", body = CommandReply), Problems),
 )]
 pub(super) async fn submit(
     State(api): State<Arc<Api>>,
@@ -145,9 +145,9 @@ fn answer(reply: Reply) -> Result<Response, Refusal> {
 pub(super) fn claim_of(headers: &HeaderMap) -> Result<Option<Claim>, Refusal> {
     if headers.contains_key(IDEMPOTENCY_HEADER) {
         return Err(Refusal::malformed(format!(
-            "{IDEMPOTENCY_HEADER} is not supported, and to ignore it would break its promise: leave it out, or open a \
-             session (POST /v1/sessions) and send {SESSION_HEADER} and {SEQUENCE_HEADER}, under which a repeat gets the \
-             first answer; nothing was done"
+            "{IDEMPOTENCY_HEADER} is not supported, so the request had no effect: remove the header; for \
+                 idempotent retries, open a session (POST /v1/sessions) and send {SESSION_HEADER} and \
+                 {SEQUENCE_HEADER}"
         )));
     }
     match (headers.get(SESSION_HEADER), headers.get(SEQUENCE_HEADER)) {
@@ -160,7 +160,7 @@ pub(super) fn claim_of(headers: &HeaderMap) -> Result<Option<Claim>, Refusal> {
             settled: Sequence(0),
         })),
         (Some(_), None) | (None, Some(_)) => Err(Refusal::malformed(format!(
-            "{SESSION_HEADER} and {SEQUENCE_HEADER} go together: send both or neither; nothing was done"
+            "{SESSION_HEADER} and {SEQUENCE_HEADER} must be sent together; the request had no effect"
         ))),
     }
 }
@@ -169,7 +169,11 @@ fn number(header: &str, value: &HeaderValue) -> Result<u64, Refusal> {
     let parsed = value.to_str().ok().and_then(|text| text.parse().ok());
     parsed
         .filter(|number| (1..=NUMBER_MAX).contains(number))
-        .ok_or_else(|| Refusal::malformed(format!("{header} {value:?} is not a number from 1; nothing was done")))
+        .ok_or_else(|| {
+            Refusal::malformed(format!(
+                "{header} {value:?} is not a positive integer; the request had no effect"
+            ))
+        })
 }
 
 /// Rejects a syntactically invalid name. Apply checks whether the name exists.
@@ -178,7 +182,10 @@ pub(super) fn check_name(code: Code, what: &str, name: &str) -> Result<(), Refus
         true => Ok(()),
         false => Err(Refusal::new(
             code,
-            format!("{name:?} is no name of {what}: `GET /v1/apps` lists those there are; nothing was done"),
+            format!(
+                "{name:?} is not a valid name for {what}: `GET /v1/apps` lists the existing names; the request had \
+                 no effect"
+            ),
         )),
     }
 }
@@ -188,10 +195,11 @@ fn check_json(payload: &Bytes) -> Result<(), Refusal> {
     match serde_json::from_slice::<&RawValue>(payload) {
         Ok(_) => Ok(()),
         Err(error) if payload.is_empty() => Err(Refusal::malformed(format!(
-            "the payload is empty ({error}): send the command's JSON, {{}} at least; nothing was done"
+            "the payload is empty ({error}): send the command's JSON, or {{}} if it has no fields; the request \
+                 had no effect"
         ))),
         Err(error) => Err(Refusal::malformed(format!(
-            "the payload is not JSON: {error}; nothing was done"
+            "the payload is not valid JSON: {error}; the request had no effect"
         ))),
     }
 }

@@ -41,7 +41,7 @@ problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
 #[utoipa::path(
     get, path = "/v1/consumers", tag = "streams", operation_id = "list_consumers",
     params(ConsistencyParameter),
-    responses((status = 200, description = "By stream and name.", body = ConsumerList), ListProblems),
+    responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), ListProblems),
 )]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
@@ -70,7 +70,7 @@ pub(super) async fn list(
         ("name" = String, Path, description = "The consumer's name.", example = "audit"),
         ConsistencyParameter,
     ),
-    responses((status = 200, description = "Where it stands.", body = ConsumerRecord), ShowProblems),
+    responses((status = 200, description = "The consumer's offset and lag.", body = ConsumerRecord), ShowProblems),
 )]
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
@@ -95,7 +95,7 @@ pub(super) async fn show(
         ("name" = String, Path, description = "The consumer's name.", example = "audit"),
     ),
     request_body(content = CommitRequest, example = json!({"offset": 0})),
-    responses((status = 200, description = "It stands there.", body = ConsumerCommitted), CommitProblems),
+    responses((status = 200, description = "The offset was committed.", body = ConsumerCommitted), CommitProblems),
 )]
 pub(super) async fn commit(
     State(api): State<Arc<Api>>,
@@ -135,7 +135,7 @@ pub(super) async fn commit(
         ("name" = String, Path, description = "The consumer's name.", example = "audit"),
     ),
     request_body(content = PinRequest, example = json!({"event_version": 1})),
-    responses((status = 200, description = "It is pinned.", body = ConsumerPinned), PinProblems),
+    responses((status = 200, description = "The consumer is pinned.", body = ConsumerPinned), PinProblems),
 )]
 pub(super) async fn pin(
     State(api): State<Arc<Api>>,
@@ -166,7 +166,7 @@ pub(super) async fn pin(
         ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
         ("name" = String, Path, description = "The consumer's name.", example = "audit"),
     ),
-    responses((status = 200, description = "It is gone.", body = ConsumerRemoved), RemoveProblems),
+    responses((status = 200, description = "The consumer was removed.", body = ConsumerRemoved), RemoveProblems),
 )]
 pub(super) async fn remove(
     State(api): State<Arc<Api>>,
@@ -197,7 +197,10 @@ pub(super) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, Refu
     }
     Err(Refusal::new(
         Code::UnknownConsumer,
-        format!("stream {stream} has no consumer {name:?}: `GET /v1/consumers` lists them, and a commit makes one"),
+        format!(
+            "stream {stream} has no consumer {name:?}: `GET /v1/consumers` lists the consumers, and a commit creates \
+             one"
+        ),
     ))
 }
 
@@ -208,9 +211,9 @@ pub(super) fn of_read(error: &ReadError, name: &str, stands: Offset) -> Refusal 
     };
     let missed = start.0.saturating_sub(stands.0);
     let detail = format!(
-        "consumer {name} stands at {stands}, and stream {stream} begins at {start}: {missed} events were removed before \
-         it read them. Put it where you want to go on (a commit of {start} or later; seachange consumer reset {stream} \
-         {name} --to start)"
+        "consumer {name} is at offset {stands}, but stream {stream} starts at {start}: {missed} events were \
+             removed before the consumer read them. To continue, commit offset {start} or later (seachange consumer \
+             reset {stream} {name} --to start)"
     );
     Refusal::new(Code::EventsTrimmed, detail).with_first_offset(*start)
 }

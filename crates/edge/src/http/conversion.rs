@@ -23,8 +23,8 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
 #[utoipa::path(
     post, path = "/v1/apps/{app}/conversion", tag = "applications", operation_id = "steer_conversion",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
-    request_body(content = ConversionRequest, description = "What is to be otherwise.", example = json!({"paused": true})),
-    responses((status = 200, description = "The entry.", body = ConversionSteered), Problems),
+    request_body(content = ConversionRequest, description = "The settings to change.", example = json!({"paused": true})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = ConversionSteered), Problems),
 )]
 pub(super) async fn steer(
     State(api): State<Arc<Api>>,

@@ -33,7 +33,7 @@ problems!(EndProblems: ANY, &[Code::UnknownCopy]);
 /// performs the entire procedure.
 #[utoipa::path(
     post, path = "/v1/copies", tag = "cluster", operation_id = "begin_copy",
-    responses((status = 200, description = "What there is.", body = CopyRecord), BeginProblems),
+    responses((status = 200, description = "The copy's id, and the available snapshots and log range.", body = CopyRecord), BeginProblems),
 )]
 pub(super) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord>, Refusal> {
     let listing = api.cluster.begin_copy().await.map_err(|error| codes::of_read(&error))?;
@@ -62,12 +62,12 @@ pub(super) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord
 #[utoipa::path(
     get, path = "/v1/copies/{copy}/snapshots/{index}", tag = "cluster", operation_id = "copy_snapshot",
     params(
-        ("copy" = String, Path, description = "The copy, as it was named when it began."),
+        ("copy" = String, Path, description = "The copy's id, as returned by `POST /v1/copies`."),
         ("index" = u64, Path, description = "The snapshot's index."),
         PieceParameters,
     ),
     responses(
-        (status = 200, description = "Its bytes.", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 200, description = "A chunk of the snapshot file.", body = Vec<u8>, content_type = "application/octet-stream"),
         SnapshotProblems,
     ),
 )]
@@ -89,9 +89,9 @@ pub(super) async fn snapshot(
 /// covers the frame's offset in the response (u32), the length, and everything after the checksum.
 #[utoipa::path(
     get, path = "/v1/copies/{copy}/log", tag = "cluster", operation_id = "copy_log",
-    params(("copy" = String, Path, description = "The copy, as it was named when it began."), EntriesParameters),
+    params(("copy" = String, Path, description = "The copy's id, as returned by `POST /v1/copies`."), EntriesParameters),
     responses(
-        (status = 200, description = "Frames.", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 200, description = "The log frames.", body = Vec<u8>, content_type = "application/octet-stream"),
         EntriesProblems,
     ),
 )]
@@ -109,8 +109,8 @@ pub(super) async fn entries(
 /// Ending a copy allows another one to start. Ending a copy that has already ended is not an error.
 #[utoipa::path(
     delete, path = "/v1/copies/{copy}", tag = "cluster", operation_id = "end_copy",
-    params(("copy" = String, Path, description = "The copy, as it was named when it began.")),
-    responses((status = 204, description = "It has ended."), EndProblems),
+    params(("copy" = String, Path, description = "The copy's id, as returned by `POST /v1/copies`.")),
+    responses((status = 204, description = "The copy has ended."), EndProblems),
 )]
 pub(super) async fn end(State(api): State<Arc<Api>>, UrlPath(copy): UrlPath<String>) -> Result<StatusCode, Refusal> {
     api.cluster.end_copy(parse(&copy)?);

@@ -30,7 +30,7 @@ pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range,
     let inside = last >= range.start && range.end.as_ref().is_none_or(|end| last < *end);
     if !inside {
         return Err(Refusal::malformed(
-            "the cursor lies outside of the keys that are asked for: give the other parameters as they were",
+            "the cursor is outside the requested key range: use the same parameters as for the previous page",
         ));
     }
     Ok(match reverse {
@@ -49,8 +49,8 @@ pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range,
 /// Returns the error for a cursor that the previous page did not produce.
 pub(super) fn foreign(cursor: &str) -> Refusal {
     Refusal::malformed(format!(
-        "{cursor:?} is no cursor of this scan: give the next of the page before, with all other parameters as they were, reverse \
-         too"
+        "{cursor:?} is not a valid cursor for this scan: use the previous page's `next`, and leave all other \
+             parameters unchanged, including reverse"
     ))
 }
 

@@ -24,7 +24,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 /// Redirects a browser that opens the node's address to `/v1/docs`.
 #[utoipa::path(
     get, path = "/", tag = "about", operation_id = "start",
-    responses((status = 307, description = "To /v1/docs."), Problems),
+    responses((status = 307, description = "A redirect to /v1/docs."), Problems),
 )]
 pub(super) async fn start() -> Redirect {
     Redirect::temporary("/v1/docs")
@@ -33,7 +33,7 @@ pub(super) async fn start() -> Redirect {
 /// Show the interactive API reference
 #[utoipa::path(
     get, path = "/v1/docs", tag = "about", operation_id = "docs",
-    responses((status = 200, description = "The page.", body = String, content_type = "text/html"), Problems),
+    responses((status = 200, description = "The HTML page.", body = String, content_type = "text/html"), Problems),
 )]
 pub(super) async fn page() -> Response {
     asset("text/html; charset=utf-8", PAGE)
@@ -51,7 +51,7 @@ pub(super) async fn file(UrlPath(name): UrlPath<String>) -> Result<Response, Ref
         "page.css" => Ok(asset("text/css; charset=utf-8", STYLE)),
         other => Err(Refusal::new(
             Code::NotFound,
-            format!("the page has no file {other:?}: see `GET /v1/docs`"),
+            format!("the API reference has no file {other:?}: see `GET /v1/docs`"),
         )),
     }
 }

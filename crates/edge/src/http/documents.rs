@@ -134,7 +134,7 @@ pub(super) struct Stored {
 impl Stored {
     pub fn read(row: &[u8]) -> Result<Stored, Refusal> {
         serde_json::from_slice(row).map_err(|error| {
-            let why = format!("a row of application documents is none of its documents: {error}");
+            let why = format!("a row of the documents application is not a valid document: {error}");
             Refusal::new(Code::Internal, why)
         })
     }
@@ -175,7 +175,7 @@ impl Stored {
         (status = 200, description = "The document.", body = serde_json::Value, headers(
             ("Seachange-Expires-At-Ms" = u64, description = "The expiry time in milliseconds since the Unix epoch, if the document expires."),
         )),
-        (status = 304, description = "It is in the state that `If-None-Match` names."),
+        (status = 304, description = "The document's ETag matches `If-None-Match`."),
         ReadProblems,
     ),
 )]
@@ -191,7 +191,7 @@ pub(super) async fn get_one(
     if let Some(version) = parameters.version.filter(|version| !is_current(version)) {
         let stored = versions::read_earlier(&api, &collection, &id, version).await?;
         let stored = stored.ok_or_else(|| {
-            let why = format!("version {version} of document {id:?} in {collection} is not kept");
+            let why = format!("version {version} of document {id:?} in {collection} is not retained");
             Refusal::new(Code::RowNotFound, why).at(index)
         })?;
         return show_one(api, index, stored, &headers);
@@ -252,7 +252,7 @@ async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>
 fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, Refusal> {
     let matches = |states: Vec<String>| states.iter().any(|state| *state == "*" || *state == stored.etag);
     if !states(headers, &header::IF_MATCH)?.is_none_or(matches) {
-        let why = "the document's ETag is not among those in If-Match: read it without the header";
+        let why = "the document's ETag does not match If-Match: read the document without that header";
         return Err(Refusal::new(Code::PreconditionFailed, why).at(index));
     }
     let is_known = states(headers, &header::IF_NONE_MATCH)?.is_some_and(matches);
@@ -278,7 +278,7 @@ fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) ->
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "list_documents",
     params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentsParameters),
-    responses((status = 200, description = "The page.", body = DocumentList), ListProblems),
+    responses((status = 200, description = "One page of documents.", body = DocumentList), ListProblems),
 )]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
@@ -317,7 +317,7 @@ pub(super) async fn list(
             indexes::rows(State(api.clone()), names, parameters).await
         }
         None if equals.is_some() => {
-            return Err(Refusal::malformed("`equals` is for an index: name it with `by`"));
+            return Err(Refusal::malformed("`equals` requires an index: specify one with `by`"));
         }
         None => {
             let names = UrlPath((application, collection.clone()));
@@ -375,7 +375,7 @@ pub(super) async fn versions(
 ) -> Result<Response, Refusal> {
     preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
     if parameters.limit == Some(0) {
-        return Err(Refusal::malformed("limit=0 asks for no versions: give 1 or more"));
+        return Err(Refusal::malformed("limit must be at least 1"));
     }
     let is_paged = parameters.limit.is_some() || parameters.cursor.is_some();
     let cursor = parameters.cursor.as_deref().filter(|cursor| !cursor.is_empty());
@@ -410,7 +410,7 @@ pub(super) async fn versions(
     params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentParameters),
     request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
         example = json!({"title": "Dune", "author": "Frank Herbert"})),
-    responses((status = 201, description = "It is written.", body = DocumentWritten), WriteProblems),
+    responses((status = 201, description = "The document was created.", body = DocumentWritten), WriteProblems),
 )]
 pub(super) async fn create(
     State(api): State<Arc<Api>>,
@@ -433,14 +433,14 @@ pub(super) async fn create(
         ("collection" = String, Path, description = "The collection.", example = "books"),
         ("id" = String, Path, description = "The document's id.", example = "dune"),
         DocumentParameters,
-        ("If-Match" = Option<String>, Header, description = "States that it may be in."),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: it must not be there."),
+        ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: write only if the document does not exist."),
     ),
     request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
         example = json!({"title": "Dune", "author": "Frank Herbert"})),
     responses(
-        (status = 200, description = "It is written over another.", body = DocumentWritten),
-        (status = 201, description = "It is written, and was not there.", body = DocumentWritten),
+        (status = 200, description = "An existing document was replaced.", body = DocumentWritten),
+        (status = 201, description = "The document was created.", body = DocumentWritten),
         WriteProblems,
     ),
 )]
@@ -454,7 +454,8 @@ pub(super) async fn put_one(
         None => DocumentHow::Replace,
         Some(states) if states == ["*"] => DocumentHow::Create,
         Some(_) => {
-            let why = "If-None-Match takes `*` here: the document is written only if there is none; nothing was done";
+            let why = "this route supports only `*` in If-None-Match, which writes the document if it does not exist; the \
+                 request had no effect";
             return Err(Refusal::malformed(why));
         }
     };
@@ -470,11 +471,11 @@ pub(super) async fn put_one(
         ("collection" = String, Path, description = "The collection.", example = "books"),
         ("id" = String, Path, description = "The document's id.", example = "dune"),
         DocumentParameters,
-        ("If-Match" = Option<String>, Header, description = "States that it may be in."),
+        ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
     ),
     request_body(content = serde_json::Value, description = "The patch.", content_type = "application/merge-patch+json",
         example = json!({"year": 1965})),
-    responses((status = 200, description = "It is changed.", body = DocumentWritten), WriteProblems),
+    responses((status = 200, description = "The document was updated.", body = DocumentWritten), WriteProblems),
 )]
 pub(super) async fn patch_one(
     State(api): State<Arc<Api>>,
@@ -491,9 +492,9 @@ pub(super) async fn patch_one(
     params(
         ("collection" = String, Path, description = "The collection.", example = "books"),
         ("id" = String, Path, description = "The document's id.", example = "dune"),
-        ("If-Match" = Option<String>, Header, description = "States that it may be in."),
+        ("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags."),
     ),
-    responses((status = 204, description = "It is gone."), WriteProblems),
+    responses((status = 204, description = "The document was deleted."), WriteProblems),
 )]
 pub(super) async fn delete_one(
     State(api): State<Arc<Api>>,
@@ -510,10 +511,10 @@ pub(super) async fn delete_one(
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/bulk", tag = "documents", operation_id = "write_documents",
     params(("collection" = String, Path, description = "The collection.", example = "books")),
-    request_body(content = DocumentWrites, description = "What is to be written, at most 5,000 writes and 1 MiB.", example = json!({"writes": [
+    request_body(content = DocumentWrites, description = "The writes. At most 5,000 writes and 1 MiB.", example = json!({"writes": [
         {"how": "replace", "id": "dune", "document": {"title": "Dune"}}, {"how": "delete", "id": "draft"}
     ]})),
-    responses((status = 200, description = "They are written.", body = Vec<DocumentWritten>), WriteProblems),
+    responses((status = 200, description = "All writes were applied.", body = Vec<DocumentWritten>), WriteProblems),
 )]
 pub(super) async fn bulk(
     State(api): State<Arc<Api>>,
@@ -522,8 +523,8 @@ pub(super) async fn bulk(
 ) -> Result<Response, Refusal> {
     preconditions::reject_others(request.headers(), &[])?;
     if parameter_bytes(request.uri(), "expires_at_ms").is_some() {
-        let why =
-            "a bulk request does not support ?expires_at_ms=; nothing was done: set `expires_at_ms` in each write";
+        let why = "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each \
+                 write";
         return Err(Refusal::malformed(why));
     }
     body::check_media(request.headers(), Media::Json)?;
@@ -596,8 +597,8 @@ async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, Refusal
     let request = api.take(request, bytes_max, "a document").await?;
     serde_json::from_slice(&request.body).map_err(|error| {
         Refusal::malformed(format!(
-            "the document is not JSON: {error}; nothing was done: a file is sent with its content type, and text as \
-                 application/octet-stream"
+            "the document is not valid JSON: {error}; the request had no effect: send a file with its own \
+                 content type, and plain text as application/octet-stream"
         ))
     })
 }
@@ -620,7 +621,7 @@ pub(super) fn refusal_of(reply: &[u8]) -> Refusal {
         "duplicate" => Code::DocumentDuplicate,
         _ => Code::DocumentInvalid,
     };
-    Refusal::new(code, format!("{reason}; nothing was done"))
+    Refusal::new(code, format!("{reason}; the request had no effect"))
 }
 
 /// Reports a missing `documents` application or table as an unknown collection.
@@ -654,7 +655,8 @@ fn states(headers: &HeaderMap, name: &header::HeaderName) -> Result<Option<Vec<S
                 None if tag == "*" => states.push(tag.to_owned()),
                 None => {
                     let why = format!(
-                        "{name} names {state:?}, which is no ETag: give it with its quotes, or `*`; nothing was done"
+                        "{name} contains {state:?}, which is not a valid ETag: include the quotes, or use `*`; \
+                             the request had no effect"
                     );
                     return Err(Refusal::malformed(why));
                 }

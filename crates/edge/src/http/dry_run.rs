@@ -22,7 +22,7 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
 /// same message as the error that the real request would return.
 #[utoipa::path(
     post, path = "/v1/changes/dry-run", tag = "changes", operation_id = "dry_run_change",
-    request_body(content = PlanRequest, description = "As for `POST /v1/changes`.", example = json!({
+    request_body(content = PlanRequest, description = "The plan, as for `POST /v1/changes`.", example = json!({
         "manifest": {
             "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
             "queries": [{"name": "total"}], "tables": [{"name": "accounts", "shape": 2, "converts": [1]}],
@@ -30,7 +30,7 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
         },
         "code": {"module": "7f01db2b00000000000000000000000000000000000000000000000000000000"}
     })),
-    responses((status = 200, description = "What it would come to.", body = DryRun), Problems),
+    responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
 )]
 pub(super) async fn look(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, Refusal> {
     body::check_media(request.headers(), Media::Json)?;

@@ -25,8 +25,8 @@ problems!(SkipProblems: WRITE, &[Code::SkipRefused]);
 #[utoipa::path(
     post, path = "/v1/entries/{entry}/skip", tag = "cluster", operation_id = "skip_entry",
     params(("entry" = u64, Path, description = "The entry's index.", example = 812)),
-    request_body(content = Option<SkipRequest>, description = "Why; may be left out.", example = json!({"reason": "a panic"})),
-    responses((status = 200, description = "The entry that decides it.", body = SkipDecided), SkipProblems),
+    request_body(content = Option<SkipRequest>, description = "An optional reason.", example = json!({"reason": "a panic"})),
+    responses((status = 200, description = "The index of the log entry that records the decision.", body = SkipDecided), SkipProblems),
 )]
 pub(super) async fn skip(
     State(api): State<Arc<Api>>,
@@ -34,8 +34,11 @@ pub(super) async fn skip(
     request: Request,
 ) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a decision").await?;
-    let asked: SkipRequest = parse_or_nothing(&request.body, "a decision to skip an entry, {\"reason\"} or nothing")?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a skip request").await?;
+    let asked: SkipRequest = parse_or_nothing(
+        &request.body,
+        "a request to skip an entry, {\"reason\"} or an empty body",
+    )?;
     let body = Body::SkipEntry(SkipEntry {
         entry: Index(entry),
         reason: asked.reason.unwrap_or_default(),
@@ -51,7 +54,7 @@ pub(super) async fn skip(
 /// effect.
 #[utoipa::path(
     get, path = "/v1/entries/skipped", tag = "cluster", operation_id = "list_skipped",
-    responses((status = 200, description = "In the order of the log.", body = SkippedList), ListProblems),
+    responses((status = 200, description = "The skipped entries, in log order.", body = SkippedList), ListProblems),
 )]
 pub(super) async fn skipped(State(api): State<Arc<Api>>) -> Result<Json<SkippedList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;

@@ -15,7 +15,7 @@ problems!(ShowProblems: ANY, &[Code::NotFound]);
 /// Returns the meaning, the recommended action and the retry rule of each code.
 #[utoipa::path(
     get, path = "/v1/errors", tag = "about", operation_id = "list_errors",
-    responses((status = 200, description = "By number.", body = ErrorList), ListProblems),
+    responses((status = 200, description = "The errors, ordered by number.", body = ErrorList), ListProblems),
 )]
 pub(super) async fn list() -> Json<ErrorList> {
     Json(ErrorList {
@@ -28,8 +28,8 @@ pub(super) async fn list() -> Json<ErrorList> {
 /// The `type` of a problem links to this route.
 #[utoipa::path(
     get, path = "/v1/errors/{code}", tag = "about", operation_id = "show_error",
-    params(("code" = Code, Path, description = "The code.", example = "outcome_unknown")),
-    responses((status = 200, description = "What it means and what to do.", body = ErrorInfo), ShowProblems),
+    params(("code" = Code, Path, description = "The error code.", example = "outcome_unknown")),
+    responses((status = 200, description = "The code's meaning and the recommended action.", body = ErrorInfo), ShowProblems),
 )]
 pub(super) async fn show(UrlPath(name): UrlPath<String>) -> Result<Json<ErrorInfo>, Refusal> {
     match Code::from_name(&name) {

@@ -22,7 +22,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for UrlPath
         match Path::<T>::from_request_parts(parts, state).await {
             Ok(Path(value)) => Ok(UrlPath(value)),
             Err(rejection) => Err(Refusal::malformed(format!(
-                "the path {:?} could not be read: {}",
+                "invalid path {:?}: {}",
                 parts.uri.path(),
                 rejection.body_text()
             ))),
@@ -51,7 +51,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S
         for (name, value) in names.map(|pair| pair.split_once('=').unwrap_or((pair, ""))) {
             if !T::NAMES.contains(&name) {
                 return Err(Refusal::malformed(format!(
-                    "there is no parameter {name:?} here: give some of {}",
+                    "unknown parameter {name:?}: this route accepts {}",
                     T::NAMES.join(", ")
                 )));
             }
@@ -62,7 +62,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S
         match Query::<T>::from_request_parts(parts, state).await {
             Ok(Query(value)) => Ok(UrlQuery(value)),
             Err(rejection) => Err(Refusal::malformed(format!(
-                "the parameters {:?} could not be read: {}",
+                "invalid query string {:?}: {}",
                 parts.uri.query().unwrap_or_default(),
                 rejection.body_text()
             ))),

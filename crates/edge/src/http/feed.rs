@@ -31,7 +31,7 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Refusal>
     match value.to_str().ok().and_then(|text| text.parse().ok()) {
         Some(last) => Ok(Some(last)),
         None => Err(Refusal::malformed(format!(
-            "{LAST_EVENT_HEADER} {value:?} is no number: send the id of the last record that came"
+            "{LAST_EVENT_HEADER} {value:?} is not a number: send the id of the last record received"
         ))),
     }
 }
@@ -196,7 +196,7 @@ pub(super) fn answer(media_type: &'static str, feed: impl Feed) -> Response {
         match feed.next().await {
             Ok(bytes) => Some((Ok(bytes?), Some(feed))),
             Err(reason) => {
-                tracing::debug!(reason, "a feed broke off");
+                tracing::debug!(reason, "a feed ended with an error");
                 Some((Err(reason), None))
             }
         }

@@ -158,8 +158,9 @@ fn unknown_host(host: &str) -> Refusal {
     Refusal::new(
         Code::UnknownHost,
         format!(
-            "this node is reached over loopback and does not know itself as {host:?}, and nothing was done: ask it under \
-             its address or as localhost; if a proxy passes this name on, start the node with --allowed-hosts {host}"
+            "the request arrived over loopback with the unknown host name {host:?}, so it had no effect: use the \
+                 node's address or localhost; if a proxy forwards this name, start the node with --allowed-hosts \
+                 {host}"
         ),
     )
 }
@@ -168,8 +169,8 @@ fn foreign_site(site: &str) -> Refusal {
     Refusal::new(
         Code::ForeignSite,
         format!(
-            "a page of {site} asked for this, and nothing was done: only the node's own page may; if that site is yours, \
-             start the node with --allowed-hosts and the site's host name"
+            "a page from {site} sent this request, but only the node's own page may do so; the request had no \
+                 effect: if you control that site, start the node with --allowed-hosts and the site's host name"
         ),
     )
 }
@@ -178,8 +179,8 @@ fn form(announced: &str) -> Refusal {
     Refusal::new(
         Code::UnsupportedMediaType,
         format!(
-            "the content type {announced:?} is not taken from a browser, because any site's form can send it, and nothing \
-             was done: send application/json"
+            "the content type {announced:?} is not accepted from a browser, because any site's form can send it; \
+                 the request had no effect: send application/json"
         ),
     )
 }
@@ -235,7 +236,7 @@ mod tests {
         ] {
             assert_eq!(host(foreign), Some("unknown_host"), "{foreign}");
             let elsewhere = check_over(false, Method::GET, &format!("host: {foreign}"));
-            assert_eq!(elsewhere, None, "a node that is reached by a DNS name");
+            assert_eq!(elsewhere, None, "host names must not be checked on other interfaces");
         }
         assert_eq!(check(Method::GET, ""), None, "HTTP/1.0");
     }

@@ -45,7 +45,7 @@ impl Parameters for CarriedParameters {
 /// request from its own data instead.
 #[utoipa::path(
     get, path = "/v1/handover", tag = "migrations", operation_id = "show_handover",
-    responses((status = 200, description = "Who does.", body = HandoverRecord), ShowProblems),
+    responses((status = 200, description = "The serving cluster.", body = HandoverRecord), ShowProblems),
 )]
 pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Response, Refusal> {
     let index = api.shown(Consistency::Linearizable).await?;
@@ -93,10 +93,10 @@ fn successors(catalog: &Catalog) -> String {
 /// cluster resumes serving. A `fence` for a takeover that has ended is rejected.
 #[utoipa::path(
     post, path = "/v1/handover", tag = "migrations", operation_id = "hand_over",
-    request_body(content = HandoverRequest, description = "Who takes over, and the step.", example = json!({
+    request_body(content = HandoverRequest, description = "The target cluster and the step.", example = json!({
         "cluster": "850f34d3569e2d1d", "to": "5a1b5c0742b2b1ad", "change": 12, "step": "fence", "addresses": ["127.0.0.1:8001"], "hold_ms": 5000
     })),
-    responses((status = 200, description = "The entry.", body = HandoverDecided), StepProblems),
+    responses((status = 200, description = "The index of the log entry that applied the step.", body = HandoverDecided), StepProblems),
 )]
 pub(super) async fn step(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
@@ -105,17 +105,22 @@ pub(super) async fn step(State(api): State<Arc<Api>>, request: Request) -> Resul
     let asked: HandoverRequest = parse(&request.body, form)?;
     check_numbers([Some(asked.change), asked.fence, asked.hold_ms])?;
     let to = u64::from_str_radix(&asked.to, 16).map(ClusterId);
-    let to = to.map_err(|_| Refusal::malformed(format!("{:?} is no cluster's id; nothing was done", asked.to)))?;
+    let to = to.map_err(|_| {
+        Refusal::malformed(format!(
+            "{:?} is not a valid cluster id; the request had no effect",
+            asked.to
+        ))
+    })?;
     let own = api.cluster.catalog().cluster.id.name();
     if asked.cluster != own {
         let why = format!(
-            "this is cluster {own}, and cluster {} is asked; nothing was done",
+            "this is cluster {own}, but the request is for cluster {}; the request had no effect",
             asked.cluster
         );
         return Err(Refusal::new(Code::WrongCluster, why));
     }
     let fence = asked.fence.map(Index);
-    let missing = || Refusal::malformed("`commit` needs the fence that is meant; nothing was done");
+    let missing = || Refusal::malformed("`commit` requires the `fence` field; the request had no effect");
     let step = match asked.step {
         HandoverStepName::Fence => HandoverStep::Fence {
             addresses: asked.addresses,
@@ -176,8 +181,8 @@ async fn propose_unless_stale(
 /// the successor must be down permanently. While it is reachable, the request is rejected unless `force` is set.
 #[utoipa::path(
     post, path = "/v1/handover/reopen", tag = "migrations", operation_id = "reopen",
-    request_body(content = Option<ReopenRequest>, description = "May be left out.", example = json!({"force": true})),
-    responses((status = 200, description = "The entry.", body = HandoverDecided), StepProblems),
+    request_body(content = Option<ReopenRequest>, description = "Optional.", example = json!({"force": true})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = HandoverDecided), StepProblems),
 )]
 pub(super) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
@@ -189,8 +194,9 @@ pub(super) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Res
     let others = api.cluster.catalog().cluster.service.others();
     if !force && let Some(address) = answering(&api, &others).await {
         let why = format!(
-            "the other cluster answers at {address}, and what it has taken since it took over would be lost: let this one take over again \
-             (seachange migrate revert), or stop the other one for good; `force` passes this by; nothing was done"
+            "the other cluster is reachable at {address}, and the writes that it has accepted since the takeover \
+                 would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, \
+                 or set `force`; the request had no effect"
         );
         return Err(Refusal::new(Code::ChangeRefused, why));
     }
@@ -224,7 +230,7 @@ pub(super) async fn answering(api: &Api, clusters: &Heirs) -> Option<String> {
     get, path = "/v1/handover/carried", tag = "migrations", operation_id = "read_carried",
     params(CarriedParameters),
     responses(
-        (status = 200, description = "Some of it.", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 200, description = "One page of client state.", body = Vec<u8>, content_type = "application/octet-stream"),
         CarriedProblems,
     ),
 )]
@@ -232,7 +238,8 @@ pub(super) async fn carried(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<CarriedParameters>,
 ) -> Result<Response, Refusal> {
-    let behind = cursor::bytes(&parameters.behind).ok_or_else(|| Refusal::malformed("`behind` is no key that came"))?;
+    let behind =
+        cursor::bytes(&parameters.behind).ok_or_else(|| Refusal::malformed("`behind` is not a valid cursor"))?;
     api.shown(Consistency::Linearizable).await?;
     let carried = api
         .cluster

@@ -39,7 +39,8 @@ pub(super) async fn check_transfer_coding(request: Request, next: Next) -> Respo
     if codings.all(|coding| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked")) {
         return next.run(request).await;
     }
-    let why = "only the transfer coding chunked is supported; nothing was done: use Content-Encoding to send gzip";
+    let why = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
+         gzip";
     Refusal::malformed(why).into_response()
 }
 
@@ -63,8 +64,8 @@ fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Res
     match unsupported.iter().find(|name| headers.contains_key(*name)) {
         None => Ok(()),
         Some(name) => Err(Refusal::malformed(format!(
-            "the precondition {name} is not supported on {method} {route}, because only documents have entity tags; \
-             nothing was done: remove the header to send the request unconditionally"
+            "the precondition {name} is not supported on {method} {route}, because only documents have entity \
+                 tags; the request had no effect: remove the header to send the request unconditionally"
         ))),
     }
 }
@@ -75,7 +76,8 @@ fn check_range(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::malformed(
-        "partial writes with content-range are not supported; nothing was done: send the whole body without that header",
+        "partial writes with content-range are not supported, so the request had no effect: send the whole body \
+             without that header",
     ))
 }
 
@@ -91,8 +93,10 @@ fn check_patch_format(route: &str, method: &Method, headers: &HeaderMap) -> Resu
             }
             _ => continue,
         };
-        let why =
-            format!("the content type {media:?} is not supported on {method} {route}; nothing was done: {advice}");
+        let why = format!(
+            "the content type {media:?} is not supported on {method} {route}, so the request had no effect: \
+                 {advice}"
+        );
         return Err(Refusal::new(Code::UnsupportedMediaType, why));
     }
     Ok(())

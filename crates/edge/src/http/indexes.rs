@@ -48,7 +48,7 @@ impl Parameters for IndexRowsParameters {
         ("index" = String, Path, description = "The index's name.", example = "owner"),
         IndexRowsParameters,
     ),
-    responses((status = 200, description = "The page.", body = Rows), RowsProblems),
+    responses((status = 200, description = "One page of rows.", body = Rows), RowsProblems),
 )]
 pub(super) async fn rows(
     State(api): State<Arc<Api>>,
@@ -58,7 +58,7 @@ pub(super) async fn rows(
     let (start, end) = bounds(&parameters)?;
     let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
     if limit == 0 {
-        return Err(Refusal::malformed("limit=0 asks for no rows: give 1 or more"));
+        return Err(Refusal::malformed("limit must be at least 1"));
     }
     let read = Read::Scan {
         application,
@@ -74,7 +74,8 @@ pub(super) async fn rows(
         Code::ApplicationMisuse => {
             let detail = &refusal.0.detail;
             Refusal::malformed(format!(
-                "{detail}; `equals` may have one value for each field, and the others one less"
+                "{detail}; `equals` accepts at most one value per indexed field, or one fewer if `prefix`, \
+                     `start` or `end` is given"
             ))
         }
         _ => refusal,

@@ -30,9 +30,11 @@ pub(super) fn request(
     (method, path): (Method, &str),
     (media, body): (&'static str, impl Into<Body>),
 ) -> Result<Request, Refusal> {
-    let uri: Uri = path
-        .parse()
-        .map_err(|error| Refusal::malformed(format!("{path:?} is no path: {error}; nothing was done")))?;
+    let uri: Uri = path.parse().map_err(|error| {
+        Refusal::malformed(format!(
+            "{path:?} is not a valid path: {error}; the request had no effect"
+        ))
+    })?;
     let mut request = Request::new(body.into());
     *request.method_mut() = method;
     *request.uri_mut() = uri;
@@ -46,7 +48,7 @@ pub(super) fn request(
 /// Parses the response to a subrequest, which may have come from the leader.
 pub(super) async fn answer<T: DeserializeOwned>(response: Response) -> Result<T, Refusal> {
     let unreadable = |why: String| {
-        let what = format!("the answer to a part of this request could not be read: {why}; please report this");
+        let what = format!("cannot parse the response to an internal subrequest: {why}; please report this bug");
         Refusal::new(client::wire::Code::Internal, what)
     };
     let is_answer = response.status().is_success();

@@ -10,11 +10,15 @@ pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, 
     // Reject arrays, because Serde would assign their elements to the fields by position.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(Refusal::malformed(format!(
-            "the body is not {what}: it is an array; nothing was done"
+            "invalid body: expected {what}, but found an array; the request had no effect"
         )));
     }
     let read = serde_json::from_slice(body).or_else(|error| with_whole_numbers(body).ok_or(error));
-    read.map_err(|error| Refusal::malformed(format!("the body is not {what}: {error}; nothing was done")))
+    read.map_err(|error| {
+        Refusal::malformed(format!(
+            "invalid body: expected {what}: {error}; the request had no effect"
+        ))
+    })
 }
 
 /// Parses an optional JSON request body. An empty body or `null` gives the default value.

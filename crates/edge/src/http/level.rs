@@ -24,7 +24,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
 /// entry enables once every member supports it. Until then, each node can be downgraded to its old binary.
 #[utoipa::path(
     get, path = "/v1/level", tag = "cluster", operation_id = "show_level",
-    responses((status = 200, description = "The level, and what stands before the next one.", body = LevelInfo), ShowProblems),
+    responses((status = 200, description = "The current level, and the blockers of the next one.", body = LevelInfo), ShowProblems),
 )]
 pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -68,18 +68,23 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
 /// it can no longer start. Repeating the request raises the level again if every member supports a higher one.
 #[utoipa::path(
     post, path = "/v1/level/raise", tag = "cluster", operation_id = "raise_level",
-    request_body(content = Option<RaiseRequest>, description = "May be left out.", example = json!({"without": ["c"]})),
-    responses((status = 200, description = "The entry that raised it.", body = LevelDecided), Problems),
+    request_body(content = Option<RaiseRequest>, description = "Optional.", example = json!({"without": ["c"]})),
+    responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), Problems),
 )]
 pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a raise").await?;
-    let asked: RaiseRequest = parse_or_nothing(&request.body, "a raise, {\"without\": [names]} or nothing")?;
+    let request = api
+        .take(request, DOCUMENT_BODY_BYTES_MAX, "a request to raise the level")
+        .await?;
+    let asked: RaiseRequest = parse_or_nothing(
+        &request.body,
+        "a request to raise the level, {\"without\": [names]} or an empty body",
+    )?;
     let (index, catalog) = api.decided_catalog().await?;
     let without = members::named(&catalog, &asked.without)?;
     let Some(next) = next_level(&catalog, &without, api.now().log) else {
         return Err(refused(format!(
-            "the level is {}, and no member knows a higher one: run a newer binary on all of them first",
+            "the level is {}, and no member supports a higher one: upgrade all members to a newer binary first",
             catalog.cluster.level
         )));
     };
@@ -111,14 +116,16 @@ pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
 /// therefore still be downgraded to its old binary.
 #[utoipa::path(
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
-    responses((status = 200, description = "The entry that holds it.", body = LevelDecided), Problems),
+    responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), Problems),
 )]
 pub(super) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a hold").await?;
+    let request = api
+        .take(request, DOCUMENT_BODY_BYTES_MAX, "a request to hold the level")
+        .await?;
     let (_, catalog) = api.decided_catalog().await?;
     if catalog.hold_level().is_empty() && !catalog.is_level_held() {
         return Err(refused(
-            "there is nothing to hold: no member knows a higher level".to_owned(),
+            "the level does not need a hold: no member supports a higher level".to_owned(),
         ));
     }
     api.registered(request, Catalog::hold_level, |index| decided(&api, index))
@@ -131,10 +138,12 @@ pub(super) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Resul
 /// supports the next level.
 #[utoipa::path(
     post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
-    responses((status = 200, description = "The entry that released it.", body = LevelDecided), Problems),
+    responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), Problems),
 )]
 pub(super) async fn release(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a release").await?;
+    let request = api
+        .take(request, DOCUMENT_BODY_BYTES_MAX, "a request to release the level")
+        .await?;
     api.registered(request, Catalog::release_level, |index| decided(&api, index))
         .await
 }

@@ -21,8 +21,8 @@ pub(super) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), Refusa
             return Ok(());
         }
         let detail = format!(
-            "the manifest is rejected: {what} is nested {depth} levels deep, and the limit is {MANIFEST_DEPTH_MAX}. Flatten it, \
-             for example with `$ref`; nothing was done"
+            "the manifest is rejected: {what} is nested {depth} levels deep, but the limit is \
+                 {MANIFEST_DEPTH_MAX}. Flatten it, for example with `$ref`; the request had no effect"
         );
         Err(Refusal::new(Code::ManifestInvalid, detail))
     };

@@ -27,7 +27,7 @@ problems!(ChangeProblems: WRITE, &[Code::ChangeRefused]);
 /// Returns the members as seen by the responding node. Only the leader reports each member's replication progress.
 #[utoipa::path(
     get, path = "/v1/members", tag = "cluster", operation_id = "list_members",
-    responses((status = 200, description = "By id.", body = MemberList), Problems),
+    responses((status = 200, description = "The members, ordered by id.", body = MemberList), Problems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
     let status = status::of_node(&api);
@@ -46,7 +46,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
 /// /v1/changes/all` shows the progress.
 #[utoipa::path(
     post, path = "/v1/members", tag = "cluster", operation_id = "change_members",
-    request_body(content = MembersRequest, description = "Who votes.", example = json!({"voters": ["a", "b", "d"]})),
+    request_body(content = MembersRequest, description = "The future voters.", example = json!({"voters": ["a", "b", "d"]})),
     responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
 )]
 pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
@@ -60,9 +60,9 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
 /// reachable. Nothing is written.
 #[utoipa::path(
     post, path = "/v1/members/dry-run", tag = "cluster", operation_id = "dry_run_members",
-    request_body(content = MembersRequest, description = "As for `POST /v1/members`.",
+    request_body(content = MembersRequest, description = "The plan, as for `POST /v1/members`.",
         example = json!({"voters": ["a", "b", "d"]})),
-    responses((status = 200, description = "What it would mean.", body = MembersOutlook), ChangeProblems),
+    responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ChangeProblems),
 )]
 pub(super) async fn look_ahead(State(api): State<Arc<Api>>, request: Request) -> Result<Json<MembersOutlook>, Refusal> {
     let (_, plan) = read(&api, request).await?;
@@ -105,9 +105,9 @@ pub(super) async fn look_ahead(State(api): State<Arc<Api>>, request: Request) ->
 /// if the remaining healthy, undrained voters would not form a quorum.
 #[utoipa::path(
     post, path = "/v1/members/{member}", tag = "cluster", operation_id = "note_member",
-    params(("member" = String, Path, description = "Its name or id.", example = "b")),
-    request_body(content = MemberRequest, description = "What is to be.", example = json!({"lead": true})),
-    responses((status = 200, description = "It is noted.", body = MemberNoted), ChangeProblems),
+    params(("member" = String, Path, description = "The member's name or id.", example = "b")),
+    request_body(content = MemberRequest, description = "The requested action.", example = json!({"lead": true})),
+    responses((status = 200, description = "The request was recorded.", body = MemberNoted), ChangeProblems),
 )]
 pub(super) async fn note(
     State(api): State<Arc<Api>>,
@@ -115,9 +115,7 @@ pub(super) async fn note(
     request: Request,
 ) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "what is said of a member")
-        .await?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a member request").await?;
     let what = match parse(&request.body, "{\"lead\": true} or {\"drained\": BOOL}")? {
         MemberRequest {
             lead: Some(true),
@@ -129,14 +127,14 @@ pub(super) async fn note(
         } => MemberNote::Drained { is },
         MemberRequest { .. } => {
             return Err(Refusal::malformed(
-                "say either \"lead\": true, or \"drained\"; nothing was done",
+                "specify either \"lead\": true or \"drained\"; the request had no effect",
             ));
         }
     };
     let (_, catalog) = api.decided_catalog().await?;
     let nodes = named(&catalog, &[member])?;
     let Some(node) = nodes.first().copied() else {
-        return Err(Refusal::malformed("name a member; nothing was done"));
+        return Err(Refusal::malformed("specify a member; the request had no effect"));
     };
     let note = Body::NoteMember(NoteMember { node, what });
     api.done(request, note, true, |index| MemberNoted { index: index.0 })
@@ -146,7 +144,7 @@ pub(super) async fn note(
 async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Refusal> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a change of members")
+        .take(request, DOCUMENT_BODY_BYTES_MAX, "a membership change")
         .await?;
     let asked: MembersRequest = parse(&request.body, "{\"voters\": [names]}")?;
     let way = match (asked.one_step, asked.join_first) {
@@ -155,7 +153,7 @@ async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Ref
         (false, true) => Way::BeforeData,
         (true, true) => {
             return Err(Refusal::malformed(
-                "one_step and join_first exclude each other; nothing was done",
+                "one_step and join_first are mutually exclusive; the request had no effect",
             ));
         }
     };
@@ -197,7 +195,7 @@ fn expected(names: &[String]) -> Result<Vec<Newcomer>, Refusal> {
         })
     };
     let refused = |named: &String| {
-        let why = format!("{named:?} is no NAME=HOST:PORT of a node that does not exist yet; nothing was done");
+        let why = format!("{named:?} is not a valid NAME=HOST:PORT for a new node; the request had no effect");
         Refusal::new(Code::ChangeRefused, why)
     };
     names
@@ -209,7 +207,7 @@ fn expected(names: &[String]) -> Result<Vec<Newcomer>, Refusal> {
 /// Resolves member names or ids to node ids. Unknown, ambiguous and duplicate names are rejected.
 pub(super) fn named(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<NodeId>, Refusal> {
     let members = || catalog.cluster.nodes.keys().copied();
-    let refused = |why: &str| Refusal::new(Code::ChangeRefused, format!("{why}; nothing was done"));
+    let refused = |why: &str| Refusal::new(Code::ChangeRefused, format!("{why}; the request had no effect"));
     let find = |name: &String| {
         if let Some(id) = members().find(|id| id.to_string() == *name) {
             return Ok(id);
@@ -218,10 +216,10 @@ pub(super) fn named(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<Node
         match found[..] {
             [one] => Ok(one),
             [] => Err(refused(&format!(
-                "there is no member {name:?}: `GET /v1/members` lists them"
+                "member {name:?} does not exist: `GET /v1/members` lists the members"
             ))),
             _ => Err(refused(&format!(
-                "{} members are called {name:?}: name their ids",
+                "{} members have the name {name:?}: use their ids",
                 found.len()
             ))),
         }
@@ -229,6 +227,6 @@ pub(super) fn named(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<Node
     let nodes: BTreeSet<NodeId> = names.iter().map(find).collect::<Result<_, _>>()?;
     match nodes.len() == names.len() {
         true => Ok(nodes),
-        false => Err(refused("a member is named twice")),
+        false => Err(refused("a member is specified twice")),
     }
 }

@@ -36,7 +36,7 @@ problems!(SteerProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 /// List the retained migrations
 #[utoipa::path(
     get, path = "/v1/migrations", tag = "migrations", operation_id = "list_migrations",
-    responses((status = 200, description = "By id.", body = MigrationList), ListProblems),
+    responses((status = 200, description = "The migrations, ordered by id.", body = MigrationList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -61,10 +61,10 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationLi
 /// Existing rows with the same keys are replaced. Collections that are missing in this cluster are created.
 #[utoipa::path(
     post, path = "/v1/migrations", tag = "migrations", operation_id = "plan_migration",
-    request_body(content = MigrationRequest, description = "What is to come, and from where.", example = json!({
+    request_body(content = MigrationRequest, description = "The source cluster and the data to copy.", example = json!({
         "from": ["127.0.0.1:8070"], "application": "ledger", "tables": [{"from": "accounts"}], "follow": true
     })),
-    responses((status = 200, description = "Its id.", body = client::wire::Planned), PlanProblems),
+    responses((status = 200, description = "The migration's id.", body = client::wire::Planned), PlanProblems),
 )]
 pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
@@ -142,7 +142,7 @@ fn under_way(
     request_body(content = MigrationRows, description = "The next rows of a table.", example = json!({
         "table": "accounts", "rows": [{"key": "ada", "document": "{\"balance\": 1}"}], "all": true
     })),
-    responses((status = 200, description = "What came of them.", body = MigrationRowsTaken), SteerProblems),
+    responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), SteerProblems),
 )]
 pub(super) async fn take(
     State(api): State<Arc<Api>>,
@@ -158,7 +158,10 @@ pub(super) async fn take(
     let unknown = || {
         Refusal::new(
             Code::UnknownChange,
-            format!("no migration {id} waits for rows of {:?}", asked.table),
+            format!(
+                "there is no migration {id} that accepts rows for table {:?}",
+                asked.table
+            ),
         )
     };
     let mut migrations = catalog.migrations();
@@ -220,8 +223,8 @@ pub(super) async fn take(
 #[utoipa::path(
     post, path = "/v1/migrations/{migration}", tag = "migrations", operation_id = "steer_migration",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
-    request_body(content = MigrationStep, description = "What is to be otherwise.", example = json!({"paused": false})),
-    responses((status = 200, description = "The entry.", body = MigrationSteered), SteerProblems),
+    request_body(content = MigrationStep, description = "The settings to change.", example = json!({"paused": false})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), SteerProblems),
 )]
 pub(super) async fn steer(
     State(api): State<Arc<Api>>,
@@ -277,7 +280,7 @@ async fn plan_sent(api: &Arc<Api>, request: Forward, asked: &MigrationRequest) -
 pub(super) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, Refusal> {
     let options = Options::new(addresses).named("another cluster");
     let there = Admin::new(api.environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX));
-    let there = there.map_err(|error| Refusal::malformed(format!("{error}; nothing was done")))?;
+    let there = there.map_err(|error| Refusal::malformed(format!("{error}; the request had no effect")))?;
     Ok(there.here())
 }
 
@@ -292,7 +295,10 @@ async fn look_there(there: &Admin, application: &str) -> Result<(ClusterId, Tabl
 pub(super) fn cluster_of(status: &Status) -> Result<ClusterId, Refusal> {
     let cluster = u64::from_str_radix(&status.cluster, 16).map(ClusterId);
     cluster.map_err(|error| {
-        let why = format!("the other cluster calls itself {:?}: {error}", status.cluster);
+        let why = format!(
+            "the other cluster reported the invalid id {:?}: {error}",
+            status.cluster
+        );
         Refusal::new(Code::Unavailable, why)
     })
 }
@@ -301,12 +307,12 @@ pub(super) fn no_answer(error: Error) -> Refusal {
     match &error {
         Error::Problem(problem) if problem.code == Code::UnknownApplication => Refusal::new(
             Code::UnknownApplication,
-            format!("in the other cluster, {}; nothing was done", problem.detail),
+            format!("in the other cluster, {}; the request had no effect", problem.detail),
         ),
         _ => Refusal::new(
             // The code is not retryable, because another node of this cluster would get the same result.
             Code::ChangeRefused,
-            format!("the other cluster gave no answer that could be used: {error}; nothing was done"),
+            format!("the request to the other cluster failed: {error}; this request had no effect"),
         ),
     }
 }
@@ -378,7 +384,7 @@ async fn read_tables(
         if tables.tables.iter().all(|table| table.name != *from) {
             let names: Vec<&str> = tables.tables.iter().map(|table| table.name.as_str()).collect();
             let why = format!(
-                "in the other cluster {} has no table {from:?}: it has {}; nothing was done",
+                "{} has no table {from:?} in the other cluster; its tables are {}; the request had no effect",
                 asked.application,
                 names.join(", ")
             );

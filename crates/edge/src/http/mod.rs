@@ -261,7 +261,7 @@ impl Api {
             };
             if !asked.insert(node.nonce) {
                 let why = format!(
-                    "this node does not show what {} has registered: ask another node",
+                    "this node has not applied the registration of {} yet: retry on another node",
                     node.name
                 );
                 return Err(Refusal::new(Code::Unavailable, why));
@@ -337,8 +337,8 @@ impl Api {
             return Err(Refusal::new(
                 Code::Unavailable,
                 format!(
-                    "this node has come as far as entry {} and does not show yet what the cluster has decided since: ask another \
-                     node, or again",
+                    "this node has applied the log only up to entry {} and is still catching up: retry here or \
+                         on another node",
                     status.applied
                 ),
             ));
@@ -365,7 +365,7 @@ impl Api {
                     let waited = self.limits.request_time_max.as_secs();
                     return Err(Refusal::new(
                         Code::Timeout,
-                        format!("the read was not answered within {waited} s: ask again, or at another node"),
+                        format!("the read timed out after {waited} s: retry here or on another node"),
                     ));
                 }
             }
@@ -411,7 +411,7 @@ fn check_numbers(numbers: impl IntoIterator<Item = Option<u64>>) -> Result<(), R
     match numbers.into_iter().flatten().find(|number| *number > NUMBER_MAX) {
         None => Ok(()),
         Some(number) => Err(Refusal::malformed(format!(
-            "{number} is too large: numbers go up to {NUMBER_MAX}; nothing was done"
+            "{number} is too large: the maximum is {NUMBER_MAX}; the request had no effect"
         ))),
     }
 }

@@ -29,7 +29,7 @@ problems!(Problems: WRITE, &[Code::ModuleInvalid, Code::ModuleDigestMismatch, Co
     params(("module" = String, Path, pattern = "^[0-9a-f]{64}$", description = "The SHA-256 of the bytes, 64 hexadecimal digits.")),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "The module's bytes, at most 8 MiB."),
-    responses((status = 200, description = "It is in the log.", body = ModuleStored), Problems),
+    responses((status = 200, description = "The module is stored in the log.", body = ModuleStored), Problems),
 )]
 pub(super) async fn store(
     State(api): State<Arc<Api>>,
@@ -38,12 +38,13 @@ pub(super) async fn store(
 ) -> Result<Response, Refusal> {
     let Some(digest) = Digest::parse(&module) else {
         return Err(Refusal::malformed(format!(
-            "{module:?} is no SHA-256: name the module by 64 hexadecimal digits; nothing was done"
+            "{module:?} is not a SHA-256 digest: identify the module by 64 hexadecimal digits; the request had \
+                 no effect"
         )));
     };
     let Ok(Ok(_place)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
         return Err(codes::of_submit(&SubmitError::Overloaded(
-            "other modules are being taken in".into(),
+            "too many module uploads are in progress".into(),
         )));
     };
     let request = api.take(request, MODULE_BYTES_MAX, "a module").await?;
@@ -99,7 +100,7 @@ async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), Refusal> {
             None => Ok(()),
             Some(module_check) => module_check(&bytes).map_err(|(code, text)| {
                 let code = Code::from_name(&code).unwrap_or(Code::ModuleInvalid);
-                Refusal::new(code, format!("{text}; nothing was done"))
+                Refusal::new(code, format!("{text}; the request had no effect"))
             }),
         });
         // A send error means that the client has disconnected.
@@ -108,7 +109,7 @@ async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), Refusal> {
     answered.await.unwrap_or_else(|_| {
         Err(Refusal::new(
             Code::Internal,
-            "the check of the module ended without a result; nothing was done: please report this",
+            "module validation ended without a result, so the request had no effect: please report this bug",
         ))
     })
 }
@@ -117,14 +118,17 @@ fn check_bytes(digest: Digest, bytes: &[u8]) -> Result<(), Refusal> {
     if bytes.is_empty() {
         return Err(Refusal::new(
             Code::ModuleInvalid,
-            "the module is empty: send its bytes as the body; nothing was done",
+            "the module is empty: send its bytes as the body; the request had no effect",
         ));
     }
     let found = Digest::of(bytes);
     if found != digest {
         return Err(Refusal::new(
             Code::ModuleDigestMismatch,
-            format!("the body's SHA-256 is {found} and not {digest}; nothing was done: send it again"),
+            format!(
+                "the body's SHA-256 digest is {found}, not {digest}; the request had no effect: upload the module \
+                 again"
+            ),
         ));
     }
     Ok(())

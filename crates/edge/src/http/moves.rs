@@ -52,10 +52,10 @@ fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
     let refuse = |why: &str| Err(format!("the move from table {from} to table {to}: {why}"));
     let said = [&spec.document, &spec.query, &spec.back, &spec.back_query];
     if !spec.fields.is_empty() && said.iter().any(|said| said.is_some()) {
-        return refuse("give fields or programs, not both");
+        return refuse("specify either fields or programs, not both");
     }
     if (spec.document.is_some() && spec.query.is_some()) || (spec.back.is_some() && spec.back_query.is_some()) {
-        return refuse("give a program or a query, not both");
+        return refuse("specify either a program or a query, not both");
     }
     let (there, back) = match spec.fields.is_empty() {
         true => (
@@ -203,7 +203,8 @@ pub(super) async fn size(
     };
     let rate = CONVERSION_RATE_DEFAULT;
     let what = format!(
-        "{}{written} rows are written to new tables, {} s at {rate} a second; about {} more lie on each disk until {until}",
+        "{}{written} rows will be written to new tables, which takes {} s at {rate} rows per second; each node \
+             needs about {} of additional disk space until {until}",
         if is_all { "" } else { "more than " },
         written.div_ceil(rate),
         in_units(room),

@@ -31,7 +31,7 @@ problems!(NoProblems: ANY);
 /// Returns the metrics in the Prometheus text format. docs/reference/metrics.md describes each metric.
 #[utoipa::path(
     get, path = "/metrics", tag = "cluster", operation_id = "metrics",
-    responses((status = 200, description = "The page.", body = String, content_type = "text/plain"), NoProblems),
+    responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), NoProblems),
 )]
 pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let confirmed = status::confirmed(&api).await;
@@ -46,7 +46,7 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
 /// Returns the most recent and the slowest traces, each with its stage timings.
 #[utoipa::path(
     get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
-    responses((status = 200, description = "Traces.", body = TraceList), NoProblems),
+    responses((status = 200, description = "The traces.", body = TraceList), NoProblems),
 )]
 pub(super) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
     Json(api.router.observer.traces())

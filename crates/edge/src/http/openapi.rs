@@ -21,42 +21,46 @@ problems!(Problems: ANY);
 const TAGS: [(&str, &str); 11] = [
     (
         "commands",
-        "Commands change an application's state: applied exactly once, on every node, in one order.",
+        "Commands change an application's state. Each is applied exactly once, on every node, in the same order.",
     ),
     (
         "reads",
-        "Rows of tables, and an application's own queries; linearizable unless asked for stale.",
+        "Table reads and application queries. Reads are linearizable unless the request specifies stale \
+             consistency.",
     ),
     (
         "documents",
-        "Collections of JSON documents and files, for those who need no code of their own.",
+        "Collections of JSON documents and files, which can be used without writing an application.",
     ),
     (
         "streams",
-        "Events that applications emit, in order and without gaps, from any offset on.",
+        "Events that applications emit. They can be read in order, without gaps, from any offset.",
     ),
     (
         "applications",
-        "The applications that are installed, their versions and manifests.",
+        "Installed applications, with their versions and manifests.",
     ),
-    ("migrations", "Rows that come from another cluster while it serves."),
+    ("migrations", "Migration of data from another running cluster."),
     (
         "changes",
-        "Installing and upgrading applications while they serve, and the way back.",
+        "Installing, upgrading and reverting applications without downtime.",
     ),
+    ("cluster", "Members, status, and live updates about the cluster."),
     (
-        "cluster",
-        "Members, status, and everything that happens, as it happens.",
+        "access",
+        "Authentication and authorization: roles, tokens and rejected clients.",
     ),
-    ("access", "Who may do what: roles, tokens, and who was refused."),
-    ("health", "For load balancers and supervisors."),
-    ("about", "The API itself: its description, its errors, and this page."),
+    ("health", "Health checks for load balancers and supervisors."),
+    (
+        "about",
+        "The API's OpenAPI description, error codes and interactive reference.",
+    ),
 ];
 
-const ABOUT: &str = "Commands, reads, streams and changes of a Seachange cluster. Every node answers everything: a write \
-    that reaches a node which does not lead is passed on to the leader. Errors are problem details (RFC 9457) with a \
-    stable `code`; `GET /v1/errors` explains each. The examples work against the application `ledger` of the tour: \
-    `seachange app install apps/ledger-1`.";
+const ABOUT: &str = "The API for commands, reads, streams and changes in a Seachange cluster. Any node accepts any request, and a \
+     node that is not the leader forwards writes to the leader. Errors are problem details (RFC 9457) with a stable \
+     `code`; `GET /v1/errors` describes each code. The examples use the sample application `ledger`: `seachange app \
+     install apps/ledger-1`.";
 
 /// Builds the OpenAPI document.
 pub(crate) fn document() -> utoipa::openapi::OpenApi {
@@ -94,8 +98,8 @@ fn name_credentials(document: &mut Value) {
     document["components"]["securitySchemes"] = json!({"token": {
         "type": "http",
         "scheme": "bearer",
-        "description": "A token of the cluster, or a JWT of its identity provider. A client certificate does instead. \
-            Neither is needed on loopback until the cluster requires credentials.",
+        "description": "A cluster token, or a JWT from the cluster's identity provider. A client certificate can be used \
+             instead. On loopback, credentials are optional until the cluster requires them.",
     }});
     document["security"] = json!([{}, {"token": []}]);
     for (method, path, _) in TABLE.iter().filter(|(_, _, takes)| *takes == Takes::Nothing) {
@@ -118,7 +122,7 @@ fn plain(value: &mut Value) {
 /// Returns an OpenAPI 3.1 document that is generated from the handlers.
 #[utoipa::path(
     get, path = "/v1/openapi.json", tag = "about", operation_id = "openapi",
-    responses((status = 200, description = "The document.", body = Object), Problems),
+    responses((status = 200, description = "The OpenAPI document.", body = Object), Problems),
 )]
 pub(super) async fn show() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], text()).into_response()

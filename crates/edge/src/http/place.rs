@@ -92,7 +92,7 @@ impl FromStr for Place {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Place, String> {
-        let foreign = || format!("{text:?} is no cursor of a table's changes: give that of the last record that came");
+        let foreign = || format!("{text:?} is not a valid feed cursor: use the cursor of the last record received");
         let number = |text: &str| text.parse::<u64>().map_err(|_| foreign());
         let parts = text.get(1..).unwrap_or_default();
         let parts: Vec<&str> = parts.split('-').collect();
@@ -134,7 +134,11 @@ mod tests {
             [own, other, None].map(|current| cursor.is_foreign(current))
         };
         assert_eq!(parsed("c5-3.00000000000000ab"), [false, true, true]);
-        assert_eq!(parsed("c5-3"), [false, false, false], "it survives a raise");
+        assert_eq!(
+            parsed("c5-3"),
+            [false, false, false],
+            "a cursor without a history must stay valid after the level is raised"
+        );
         for text in ["c5-3.", "c5-3.x", "c5-3.1.2", ".ab", "r5-3-9-61.ü"] {
             assert!(text.parse::<FeedCursor>().is_err(), "{text}");
         }

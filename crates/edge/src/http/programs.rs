@@ -14,7 +14,10 @@ use crate::edge::CompiledPrograms;
 pub(super) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), Refusal> {
     let compiled = compile(api, manifest, contract).await?;
     match compiled.iter().find_map(|(what, compiled)| why_not(what, compiled)) {
-        Some(why) => Err(Refusal::new(Code::ManifestInvalid, format!("{why}; nothing was done"))),
+        Some(why) => Err(Refusal::new(
+            Code::ManifestInvalid,
+            format!("{why}; the request had no effect"),
+        )),
         None => Ok(()),
     }
 }
@@ -35,7 +38,10 @@ pub(super) async fn require_program(api: &Api, program: &str) -> Result<(), Refu
         .iter()
         .find_map(|(_, compiled)| why_not("the program", compiled))
     {
-        Some(why) => Err(Refusal::new(Code::ChangeRefused, format!("{why}; nothing was done"))),
+        Some(why) => Err(Refusal::new(
+            Code::ChangeRefused,
+            format!("{why}; the request had no effect"),
+        )),
         None => Ok(()),
     }
 }
@@ -52,7 +58,7 @@ pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
             (_, Some(why)) => (Verdict::Refused, why),
             (Err(Miscast::Stop(stop)), None) => (
                 Verdict::Warning,
-                format!("{what} could not be tried: {}", stop.reason()),
+                format!("{what} could not be checked: {}", stop.reason()),
             ),
             (Ok(()) | Err(Miscast::Failed(_)), None) => (Verdict::Met, format!("{what} compiles")),
         };
@@ -89,7 +95,7 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
         return Ok(Vec::new());
     };
     let Ok(Ok(_place)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
-        let why = "other versions are being looked at".to_owned();
+        let why = "too many versions are being validated".to_owned();
         return Err(codes::of_submit(&SubmitError::Overloaded(why)));
     };
     let (answer, answered) = oneshot::channel();
@@ -99,7 +105,7 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
         let _ = answer.send(check(&catalog, &contract));
     });
     answered.await.map_err(|_| {
-        let what = "the check of the programs ended without a result; nothing was done: please report this";
+        let what = "program validation ended without a result, so the request had no effect: please report this bug";
         Refusal::new(Code::Internal, what)
     })
 }

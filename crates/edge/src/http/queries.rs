@@ -29,9 +29,9 @@ problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::Unsu
         ("query" = String, Path, description = "The query's name.", example = "total"),
         ConsistencyParameter,
     ),
-    request_body(content = serde_json::Value, description = "The query's payload; may be left out.",
+    request_body(content = serde_json::Value, description = "The query's optional payload.",
         content_type = "application/json", example = json!({})),
-    responses((status = 200, description = "Answered, or declined by the application.", body = QueryReply), Problems),
+    responses((status = 200, description = "The query's result, or the application's refusal.", body = QueryReply), Problems),
 )]
 pub(super) async fn ask(
     State(api): State<Arc<Api>>,
@@ -76,7 +76,7 @@ pub(super) async fn answer(
     if !request.body.is_empty()
         && let Err(error) = serde_json::from_slice::<&RawValue>(&request.body)
     {
-        return Err(Refusal::malformed(format!("the payload is not JSON: {error}")));
+        return Err(Refusal::malformed(format!("the payload is not valid JSON: {error}")));
     }
     let read = Read::Query {
         application,

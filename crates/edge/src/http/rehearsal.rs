@@ -6,7 +6,7 @@ use machine::{Catalog, ChangeId, Expected, RehearsalPlan};
 use crate::codes::Refusal;
 
 pub(super) fn read(asked: RehearsalRequest) -> Result<RehearsalPlan, Refusal> {
-    let refuse = |why: String| Refusal::new(Code::ChangeRefused, format!("{why}; nothing was done"));
+    let refuse = |why: String| Refusal::new(Code::ChangeRefused, format!("{why}; the request had no effect"));
     let expected: Result<Vec<Expected>, String> = asked.expected.iter().map(|text| text.parse()).collect();
     Ok(RehearsalPlan {
         commands: asked.commands.unwrap_or(0),

@@ -23,8 +23,8 @@ problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
 #[utoipa::path(
     post, path = "/v1/apps/{app}/remove", tag = "applications", operation_id = "remove_application",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
-    request_body(content = Option<RemovalRequest>, description = "Why; may be left out.", example = json!({"reason": "moved"})),
-    responses((status = 200, description = "The entry that removed it.", body = ApplicationRemoved), Problems),
+    request_body(content = Option<RemovalRequest>, description = "An optional reason.", example = json!({"reason": "moved"})),
+    responses((status = 200, description = "The index of the log entry that removed the application.", body = ApplicationRemoved), Problems),
 )]
 pub(super) async fn remove(
     State(api): State<Arc<Api>>,
@@ -32,8 +32,8 @@ pub(super) async fn remove(
     request: Request,
 ) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a removal").await?;
-    let asked: RemovalRequest = parse_or_nothing(&request.body, "a removal, {\"reason\"} or nothing")?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a removal request").await?;
+    let asked: RemovalRequest = parse_or_nothing(&request.body, "a removal request, {\"reason\"} or an empty body")?;
     let body = Body::RemoveApplication(RemoveApplication {
         application: application.clone(),
         reason: asked.reason.unwrap_or_default(),
@@ -52,14 +52,14 @@ pub(super) async fn remove(
 #[utoipa::path(
     post, path = "/v1/apps/{app}/purge", tag = "applications", operation_id = "purge_application",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
-    responses((status = 200, description = "Whether it is gone.", body = ApplicationPurged), Problems),
+    responses((status = 200, description = "Whether the purge is complete.", body = ApplicationPurged), Problems),
 )]
 pub(super) async fn purge(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a purge").await?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a purge request").await?;
     let body = Body::PurgeApplication(PurgeApplication {
         application: application.clone(),
     });
@@ -84,14 +84,14 @@ pub(super) async fn purge(
         ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("table" = String, Path, description = "The table's name.", example = "totals"),
     ),
-    responses((status = 200, description = "Whether it is gone.", body = TablePurged), Problems),
+    responses((status = 200, description = "Whether the purge is complete.", body = TablePurged), Problems),
 )]
 pub(super) async fn purge_table(
     State(api): State<Arc<Api>>,
     UrlPath((application, table)): UrlPath<(String, String)>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a purge").await?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a purge request").await?;
     let body = Body::PurgeTable(PurgeTable {
         application: application.clone(),
         table: table.clone(),

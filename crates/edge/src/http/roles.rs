@@ -22,7 +22,7 @@ problems!(ListProblems: ANY, &[Code::Unavailable]);
 /// List roles
 #[utoipa::path(
     get, path = "/v1/roles", tag = "access", operation_id = "list_roles",
-    responses((status = 200, description = "With what they grant, and to whom.", body = RoleList), ListProblems),
+    responses((status = 200, description = "The roles, with their grants and holders.", body = RoleList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -52,9 +52,9 @@ fn show(access: &Access, name: &str) -> RoleRecord {
 /// with `*` matches all names with that prefix.
 #[utoipa::path(
     put, path = "/v1/roles/{role}", tag = "access", operation_id = "set_role",
-    params(("role" = String, Path, description = "Its name.", example = "clerk")),
-    request_body(content = RoleRequest, description = "What it grants.", example = json!({"grants": ["send ledger transfer", "follow ledger.*"]})),
-    responses((status = 200, description = "The entry.", body = AccessChanged), ChangeProblems),
+    params(("role" = String, Path, description = "The role's name.", example = "clerk")),
+    request_body(content = RoleRequest, description = "The role's grants.", example = json!({"grants": ["send ledger transfer", "follow ledger.*"]})),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
 pub(super) async fn set(
     State(api): State<Arc<Api>>,
@@ -65,13 +65,15 @@ pub(super) async fn set(
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a role").await?;
     let asked: RoleRequest = parse(&request.body, "{\"grants\"}")?;
     let grants: Result<BTreeSet<Grant>, _> = asked.grants.iter().map(|grant| grant.parse()).collect();
-    let grants = grants.map_err(|error| Refusal::malformed(format!("{error}; nothing was done")))?;
+    let grants = grants.map_err(|error| Refusal::malformed(format!("{error}; the request had no effect")))?;
     if let Some(grant) = grants.iter().find(|grant| grant.is_per_collection())
         && !api.decided_catalog().await?.1.has(Feature::CollectionGrants)
     {
         let level = Feature::CollectionGrants.level();
-        let why =
-            format!("the grant `{grant}` requires level {level}; nothing was done. Run `seachange level raise` first");
+        let why = format!(
+            "the grant `{grant}` requires level {level}, so the request had no effect. Run `seachange level \
+                 raise` first"
+        );
         return Err(Refusal::new(Code::ChangeRefused, why));
     }
     change(&api, request, ChangeAccess::SetRole { role, grants }).await
@@ -82,8 +84,8 @@ pub(super) async fn set(
 /// All holders of the role lose its grants.
 #[utoipa::path(
     delete, path = "/v1/roles/{role}", tag = "access", operation_id = "remove_role",
-    params(("role" = String, Path, description = "Its name.", example = "clerk")),
-    responses((status = 200, description = "The entry.", body = AccessChanged), ChangeProblems),
+    params(("role" = String, Path, description = "The role's name.", example = "clerk")),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
 pub(super) async fn remove(
     State(api): State<Arc<Api>>,
@@ -98,10 +100,10 @@ pub(super) async fn remove(
 #[utoipa::path(
     put, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "give_role",
     params(
-        ("role" = String, Path, description = "Which.", example = "clerk"),
+        ("role" = String, Path, description = "The role's name.", example = "clerk"),
         ("holder" = String, Path, description = "A principal, or `group:NAME`.", example = "ada"),
     ),
-    responses((status = 200, description = "The entry.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
 pub(super) async fn give(
     State(api): State<Arc<Api>>,
@@ -117,10 +119,10 @@ pub(super) async fn give(
 #[utoipa::path(
     delete, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "take_role",
     params(
-        ("role" = String, Path, description = "Which.", example = "clerk"),
+        ("role" = String, Path, description = "The role's name.", example = "clerk"),
         ("holder" = String, Path, description = "A principal, or `group:NAME`.", example = "ada"),
     ),
-    responses((status = 200, description = "The entry.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
 pub(super) async fn take(
     State(api): State<Arc<Api>>,

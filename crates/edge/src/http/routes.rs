@@ -199,7 +199,7 @@ async fn no_such_path(uri: Uri) -> Refusal {
     Refusal::new(
         Code::NotFound,
         format!(
-            "there is nothing at {:?}: the API's paths begin with /v1, and `GET /v1/openapi.json` lists them",
+            "there is no route {:?}: API paths begin with /v1, and `GET /v1/openapi.json` lists them",
             uri.path()
         ),
     )
@@ -209,7 +209,7 @@ async fn no_such_method(method: Method, uri: Uri) -> Refusal {
     Refusal::new(
         Code::MethodNotAllowed,
         format!(
-            "{:?} does not take {method}: the header Allow names what it takes",
+            "{:?} does not support {method}: the Allow header lists the supported methods",
             uri.path()
         ),
     )
@@ -240,7 +240,7 @@ mod tests {
             .iter()
             .map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned()))
             .collect();
-        assert_eq!(routed.len(), TABLE.len(), "no route stands there twice");
+        assert_eq!(routed.len(), TABLE.len(), "a route is listed twice");
         assert_eq!(described(), routed);
     }
 

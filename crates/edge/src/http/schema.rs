@@ -124,7 +124,11 @@ mod tests {
         }
         let one = json!({"properties": {"title": {"const": {"title": 1}}}});
         let two = json!({"properties": {"title": {"const": {"title": 2}}}});
-        assert_ne!(constraints(&one), constraints(&two), "a document is no schema");
+        assert_ne!(
+            constraints(&one),
+            constraints(&two),
+            "a const value must not be treated as a schema"
+        );
         let one = json!({"type": ["string", "null"], "required": ["a", "b"]});
         assert_eq!(
             constraints(&one),

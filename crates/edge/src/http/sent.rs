@@ -25,7 +25,7 @@ pub(super) async fn as_row(api: &Api, collection: &str, key: &str, document: Str
         return Ok(document);
     }
     let document = RawValue::from_string(document).map_err(|error| {
-        let why = format!("document {key:?} is no JSON: {error}; nothing was done");
+        let why = format!("document {key:?} is not valid JSON: {error}; nothing was done");
         Refusal::new(Code::Malformed, why)
     })?;
     let read = Read::Get {

@@ -49,7 +49,7 @@ pub(super) async fn by_whom_it_may(State(api): State<Arc<Api>>, mut request: Req
                 return response;
             }
             // This node lagged so much that it did not know about the successor when the read began.
-            let why = "another cluster has taken over, and what this one has may be from before that: read again";
+            let why = "another cluster has taken over, so this cluster's data may be out of date: retry the read";
             return Refusal::new(Code::Unavailable, why).into_response();
         }
         let (fences, again) = (service.fences, copy(&request));
@@ -110,8 +110,9 @@ pub(super) async fn up_to_date(api: &Api) -> Result<(), Refusal> {
         false => Ok(()),
         true => Err(Refusal::new(
             Code::Unavailable,
-            "it is not decided which of two clusters serves, and what lies here may be older than what clients have written there: read \
-             again; GET /v1/handover says who serves, and with the header Seachange-Here: 1 this cluster shows what it has",
+            "it is not yet decided which of two clusters serves, and this cluster's data may be older than what \
+                 clients have written to the other: retry the read; GET /v1/handover shows which cluster serves, and \
+                 the header Seachange-Here: 1 reads this cluster's local data",
         )),
     }
 }

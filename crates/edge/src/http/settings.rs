@@ -24,7 +24,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 /// For a setting that is not set, each node uses its own command-line flag.
 #[utoipa::path(
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
-    responses((status = 200, description = "All there are.", body = SettingList), ListProblems),
+    responses((status = 200, description = "All settings.", body = SettingList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -45,9 +45,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList
 /// The value applies on every node from the returned log index on, and overrides the node's flag.
 #[utoipa::path(
     put, path = "/v1/settings/{name}", tag = "cluster", operation_id = "change_setting",
-    params(("name" = String, Path, description = "As in the list.", example = "stream-retain-hours")),
-    request_body(content = SettingRequest, description = "What it is to be.", example = json!({"value": 720})),
-    responses((status = 200, description = "The entry.", body = SettingChanged), Problems),
+    params(("name" = String, Path, description = "The setting's name, as listed by `GET /v1/settings`.", example = "stream-retain-hours")),
+    request_body(content = SettingRequest, description = "The new value.", example = json!({"value": 720})),
+    responses((status = 200, description = "The log entry that changed the setting.", body = SettingChanged), Problems),
 )]
 pub(super) async fn set(
     State(api): State<Arc<Api>>,
@@ -66,8 +66,8 @@ pub(super) async fn set(
 /// Each node uses its own command-line flag again.
 #[utoipa::path(
     delete, path = "/v1/settings/{name}", tag = "cluster", operation_id = "unset_setting",
-    params(("name" = String, Path, description = "As in the list.", example = "stream-retain-hours")),
-    responses((status = 200, description = "The entry.", body = SettingChanged), Problems),
+    params(("name" = String, Path, description = "The setting's name, as listed by `GET /v1/settings`.", example = "stream-retain-hours")),
+    responses((status = 200, description = "The log entry that unset the setting.", body = SettingChanged), Problems),
 )]
 pub(super) async fn unset(
     State(api): State<Arc<Api>>,

@@ -31,7 +31,7 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
 /// reused if it is recent enough. This can take a long time.
 #[utoipa::path(
     post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
-    responses((status = 200, description = "Its files.", body = SnapshotRecord), MakeProblems),
+    responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), MakeProblems),
 )]
 pub(super) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, Refusal> {
     let listing = api.cluster.snapshot().await.map_err(|error| codes::of_read(&error))?;
@@ -54,11 +54,11 @@ pub(super) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRec
     get, path = "/v1/snapshots/{index}/files/{file}", tag = "cluster", operation_id = "read_snapshot",
     params(
         ("index" = u64, Path, description = "The snapshot's index."),
-        ("file" = String, Path, description = "The file's name, its slashes escaped as `%2F`."),
+        ("file" = String, Path, description = "The file's name, with slashes escaped as `%2F`."),
         PieceParameters,
     ),
     responses(
-        (status = 200, description = "Its bytes.", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 200, description = "A chunk of the file.", body = Vec<u8>, content_type = "application/octet-stream"),
         PieceProblems,
     ),
 )]
@@ -78,7 +78,7 @@ pub(super) async fn piece(
 /// digests. The node shuts down if it finds corruption. This can take a long time.
 #[utoipa::path(
     post, path = "/v1/verify", tag = "cluster", operation_id = "verify",
-    responses((status = 200, description = "All is in order.", body = VerifyRecord), VerifyProblems),
+    responses((status = 200, description = "The data is intact.", body = VerifyRecord), VerifyProblems),
 )]
 pub(super) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRecord>, Refusal> {
     let scanned = api.cluster.scan_disk().await.map_err(|error| codes::of_read(&error))?;

@@ -33,7 +33,7 @@ problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
 #[utoipa::path(
     get, path = "/v1/status", tag = "cluster", operation_id = "show_status",
     params(("failed_timers" = Option<bool>, Query, description = "Also count the failed timers of each application, up to 1,000.")),
-    responses((status = 200, description = "As the node that is asked sees it.", body = wire::StatusDetails), ShowProblems),
+    responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), ShowProblems),
 )]
 pub(super) async fn show(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
     let backlog = api.cluster.timer_backlog();
@@ -153,7 +153,7 @@ pub(super) fn show_linked((application, version): &(String, Version)) -> wire::L
 pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
     let status = api.cluster.status();
     if api.leaving.is_said() || api.stopping.is_said() {
-        return Some("the node stops".to_owned());
+        return Some("the node is stopping".to_owned());
     }
     if let Some(parked) = status.parked {
         return Some(format!("the node is parked at index {}: {parked}", status.applied));
@@ -163,7 +163,9 @@ pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Op
     }
     let confirmed = match status.leader {
         Some(_) => confirmed,
-        None => Err("no leader is known: a majority of the voters must be up and reach each other".to_owned()),
+        None => {
+            Err("no leader is known: a majority of the voters must be running and able to reach each other".to_owned())
+        }
     };
     let confirmed = match confirmed {
         Ok(index) => index,
@@ -178,7 +180,7 @@ pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Op
     let lag = status.committed.max(confirmed).0.saturating_sub(status.applied.0);
     if lag > READY_LAG_MAX {
         return Some(format!(
-            "the node is {lag} entries behind what is committed, and catches up"
+            "the node is {lag} entries behind the commit index, and is catching up"
         ));
     }
     api.cluster.readiness().await.err()
@@ -224,7 +226,7 @@ fn show_role(role: machine::Role) -> wire::Role {
 /// is waiting for a leader, catching up or parked, because a restart would not help.
 #[utoipa::path(
     get, path = "/healthz", tag = "health", operation_id = "alive",
-    responses((status = 200, description = "It answers.", body = Health), AliveProblems),
+    responses((status = 200, description = "The process is responding.", body = Health), AliveProblems),
 )]
 pub(super) async fn alive() -> (HealthHeaders, Json<Health>) {
     (NOT_KEPT, Json(HEALTHY))
@@ -238,9 +240,9 @@ pub(super) async fn alive() -> (HealthHeaders, Json<Health>) {
 #[utoipa::path(
     get, path = "/readyz", tag = "health", operation_id = "ready",
     responses(
-        (status = 200, description = "Send requests here.", body = Health, example = json!({"ok": true})),
-        (status = 503, description = "Send them elsewhere; `reason` says why.", body = Health,
-         example = json!({"ok": false, "reason": "the node stops", "leader": true})),
+        (status = 200, description = "The node is ready for requests.", body = Health, example = json!({"ok": true})),
+        (status = 503, description = "The node is not ready; `reason` explains why.", body = Health,
+         example = json!({"ok": false, "reason": "the node is stopping", "leader": true})),
         ReadyProblems,
     ),
 )]

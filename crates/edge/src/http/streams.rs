@@ -34,7 +34,7 @@ problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 #[utoipa::path(
     get, path = "/v1/streams", tag = "streams", operation_id = "list_streams",
     params(ConsistencyParameter),
-    responses((status = 200, description = "By name.", body = StreamList), ListProblems),
+    responses((status = 200, description = "The streams, sorted by name.", body = StreamList), ListProblems),
 )]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
@@ -74,14 +74,14 @@ problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
     params(
         ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
         EventsParameters,
-        ("Last-Event-ID" = Option<u64>, Header, description = "The offset of the last event that came."),
+        ("Last-Event-ID" = Option<u64>, Header, description = "The offset of the last event that the client received."),
     ),
     responses(
         (status = 200, description = "Events.", content(
             (EventRecord = "application/x-ndjson"), (EventRecord = "text/event-stream"),
             (Vec<u8> = "application/vnd.seachange.record-batches"),
         )),
-        (status = 204, description = "Server-sent events that are resumed: all of them came."),
+        (status = 204, description = "A resumed request for server-sent events has no events left."),
         ReadProblems,
     ),
 )]
@@ -98,7 +98,8 @@ pub(super) async fn read(
     if media_type == RECORD_BATCH_MEDIA_TYPE && version.is_some() {
         media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS]);
         if !feed::accepts(&headers, media_type) {
-            let why = "record batches hold events as they were emitted: ask for JSON where they are to come in another version";
+            let why =
+                "record batches contain events as they were emitted: request JSON to receive them in another version";
             return Err(Refusal::malformed(why));
         }
     }
@@ -147,7 +148,7 @@ pub(super) async fn read(
     post, path = "/v1/streams/{stream}/trim", tag = "streams", operation_id = "trim_stream",
     params(("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers")),
     request_body(content = TrimRequest, example = json!({"before": 0})),
-    responses((status = 200, description = "It begins there, or later.", body = StreamTrimmed), TrimProblems),
+    responses((status = 200, description = "The stream now starts at or after that offset.", body = StreamTrimmed), TrimProblems),
 )]
 pub(super) async fn trim(
     State(api): State<Arc<Api>>,
@@ -155,8 +156,8 @@ pub(super) async fn trim(
     request: Request,
 ) -> Result<Response, Refusal> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a trimming").await?;
-    let asked: TrimRequest = parse(&request.body, "a trimming, {\"before\"}")?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a trim request").await?;
+    let asked: TrimRequest = parse(&request.body, "a trim request, {\"before\"}")?;
     let body = Body::TrimStreams(TrimStreams {
         starts: [(stream.clone(), Offset(asked.before))].into(),
     });
@@ -171,7 +172,7 @@ pub(super) async fn trim(
 /// Returns the event version that the reader requested, or that its consumer is pinned to.
 async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Result<Option<u16>, Refusal> {
     match (parameters.event_version, &parameters.consumer) {
-        (Some(0), _) => Err(Refusal::malformed("`event_version` counts from 1")),
+        (Some(0), _) => Err(Refusal::malformed("`event_version` must be at least 1")),
         (Some(version), _) => Ok(Some(version)),
         (None, Some(name)) => {
             // Catch up first, because the consumer may have just been pinned.
@@ -229,8 +230,8 @@ async fn first_page(
 
 fn past_end(stream: &str, from: Offset, end: Offset) -> Refusal {
     let detail = format!(
-        "stream {stream} ends at {end}, and {from} lies beyond it: read from {end} on; if it was there before, the cluster was \
-         restored from an older backup, and new events take its place"
+        "offset {from} is past the end of stream {stream}, which is {end}: read from {end}; if the offset \
+             existed before, the cluster was restored from an older backup, and new events will reuse it"
     );
     Refusal::new(Code::OffsetPastEnd, detail)
 }
@@ -240,7 +241,7 @@ fn resumed(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
     match last_event_id(headers)? {
         None => Ok(None),
         Some(last) => last.checked_add(1).map(Some).ok_or_else(|| {
-            Refusal::malformed("no event can be the last: send the id of the last event that came as last-event-id")
+            Refusal::malformed("last-event-id is out of range: send the id of the last event that you received")
         }),
     }
 }

@@ -49,13 +49,13 @@ impl Parameters for RowChangesParameters {
         ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("table" = String, Path, description = "The table's name.", example = "accounts"),
         RowChangesParameters,
-        ("Last-Event-ID" = Option<String>, Header, description = "The cursor of the last record that came."),
+        ("Last-Event-ID" = Option<String>, Header, description = "The cursor of the last record that the client received."),
     ),
     responses(
         (status = 200, description = "Rows and changes.", content(
             (RowChange = "application/x-ndjson"), (RowChange = "text/event-stream"),
         )),
-        (status = 204, description = "Server-sent events that are resumed: all of them came."),
+        (status = 204, description = "A resumed request for server-sent events has no records left."),
         FollowProblems,
     ),
 )]
@@ -80,8 +80,10 @@ pub(super) async fn follow(
             cursor.place
         }
         (None, Some(from)) if from > shown.0 + 1 => {
-            let why =
-                format!("there is no entry {from} yet: the last is {shown}; leave `from` out to begin with the rows");
+            let why = format!(
+                "entry {from} does not exist yet: the last entry is {shown}; omit `from` to start with the \
+                     current rows"
+            );
             return Err(Refusal::malformed(why));
         }
         (None, Some(from)) => Place::Entry(Index(from)),
@@ -126,7 +128,7 @@ pub(super) async fn follow(
         ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("table" = String, Path, description = "The table's name.", example = "accounts"),
     ),
-    responses((status = 200, description = "The entry.", body = FeedSwitched), SwitchProblems),
+    responses((status = 200, description = "The log entry that enabled the feed.", body = FeedSwitched), SwitchProblems),
 )]
 pub(super) async fn switch_on(
     state: State<Arc<Api>>,
@@ -145,7 +147,7 @@ pub(super) async fn switch_on(
         ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("table" = String, Path, description = "The table's name.", example = "accounts"),
     ),
-    responses((status = 200, description = "The entry.", body = FeedSwitched), SwitchProblems),
+    responses((status = 200, description = "The log entry that disabled the feed.", body = FeedSwitched), SwitchProblems),
 )]
 pub(super) async fn switch_off(
     state: State<Arc<Api>>,
@@ -161,7 +163,7 @@ async fn switch(
     request: Request,
     on: bool,
 ) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "nothing").await?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
     let body = Body::SwitchFeed(SwitchFeed { application, table, on });
     api.done(request, body, true, |index| FeedSwitched { on, index: index.0 })
         .await

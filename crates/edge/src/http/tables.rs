@@ -41,7 +41,7 @@ impl Parameters for ConsistencyParameter {
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables", tag = "reads", operation_id = "list_tables",
     params(("app" = String, Path, description = "The application's name.", example = "ledger")),
-    responses((status = 200, description = "As the manifest names them.", body = TableList), ListProblems),
+    responses((status = 200, description = "The tables that the manifest declares.", body = TableList), ListProblems),
 )]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
@@ -137,7 +137,7 @@ pub(super) async fn rows(
     }
     let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
     if limit == 0 {
-        return Err(Refusal::malformed("limit=0 asks for no rows: give 1 or more"));
+        return Err(Refusal::malformed("limit=0 selects no rows: use 1 or more"));
     }
     let read = Read::Scan {
         application,
@@ -175,7 +175,7 @@ pub(super) async fn rows(
         ("table" = String, Path, description = "The table's name.", example = "accounts"),
         RangeParameters,
     ),
-    responses((status = 200, description = "The range.", body = RangeDigest), RowsProblems),
+    responses((status = 200, description = "The digest of the range.", body = RangeDigest), RowsProblems),
 )]
 pub(super) async fn digest(
     State(api): State<Arc<Api>>,

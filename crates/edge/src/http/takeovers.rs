@@ -26,7 +26,7 @@ problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 /// List this cluster's takeovers
 #[utoipa::path(
     get, path = "/v1/takeovers", tag = "migrations", operation_id = "list_takeovers",
-    responses((status = 200, description = "By id.", body = TakeoverList), ListProblems),
+    responses((status = 200, description = "The takeovers, sorted by id.", body = TakeoverList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -57,7 +57,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
 /// missing. The source cluster pauses briefly, and then forwards requests to this cluster.
 #[utoipa::path(
     post, path = "/v1/takeovers", tag = "migrations", operation_id = "take_over",
-    request_body(content = TakeoverRequest, description = "From whom.", example = json!({"from": ["127.0.0.1:8070"]})),
+    request_body(content = TakeoverRequest, description = "The source cluster and the takeover's options.", example = json!({"from": ["127.0.0.1:8070"]})),
     responses((status = 200, description = "The change's id.", body = client::wire::Planned), PlanProblems),
 )]
 pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
@@ -69,7 +69,8 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     let there = other_cluster(&api, &asked.from)?;
     let cluster = cluster_of(&there.status().await.map_err(no_answer)?)?;
     if cluster == api.cluster.catalog().cluster.id {
-        let why = "a cluster cannot take over from itself: give the addresses of the other one; nothing was done";
+        let why =
+            "a cluster cannot take over from itself: specify the addresses of the other cluster; nothing was done";
         return Err(Refusal::new(Code::ChangeRefused, why));
     }
     coming::announce(&api, &there, cluster).await?;
@@ -90,26 +91,26 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
 #[utoipa::path(
     post, path = "/v1/takeovers/{takeover}/force", tag = "migrations", operation_id = "force_takeover",
     params(("takeover" = u64, Path, description = "The change's id.", example = 12)),
-    responses((status = 200, description = "The entry.", body = StepTaken), ForceProblems),
+    responses((status = 200, description = "The log entry that forced the takeover.", body = StepTaken), ForceProblems),
 )]
 pub(super) async fn force(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "nothing").await?;
+    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
     let catalog = api.decided_catalog().await?.1;
     let takeover = catalog.takeover().filter(|(one, _)| one.0 == id);
     let from = takeover.map(|(_, takeover)| (takeover.plan.cluster, takeover.plan.from.clone()));
     if let Some(address) = handover::answering(&api, &from.into_iter().collect()).await {
         let why = format!(
-            "the other cluster answers at {address}, and may serve: wait for it, or stop what is left of it for good; nothing was done"
+            "the other cluster responds at {address}, and may still be serving: wait for it, or permanently stop \
+                 its remaining nodes; nothing was done"
         );
         return Err(Refusal::new(Code::ChangeRefused, why));
     }
     let Some(fence) = takeover.and_then(|(_, takeover)| takeover.fence) else {
-        let why =
-            format!("change {id} is not about to take over from a cluster that has stopped for it; nothing was done");
+        let why = format!("change {id} is not a pending takeover from a fenced cluster; nothing was done");
         return Err(Refusal::new(Code::ChangeRefused, why));
     };
     let step = TakeoverStep::Open { fence, forced: true };

@@ -40,7 +40,7 @@ impl Parameters for TimersParameters {
 #[utoipa::path(
     get, path = "/v1/apps/{app}/timers", tag = "applications", operation_id = "list_timers",
     params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),
-    responses((status = 200, description = "A page of them.", body = Rows), Problems),
+    responses((status = 200, description = "One page of timers.", body = Rows), Problems),
 )]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
@@ -135,7 +135,7 @@ async fn page(
     };
     let level = Feature::Timers.level();
     if api.cluster.catalog().cluster.level < level {
-        let why = format!("applications have timers from level {level} of the cluster on: seachange level show");
+        let why = format!("timers require cluster level {level} or higher: see seachange level show");
         return Err(Refusal::new(Code::UnknownTable, why));
     }
     let read = Read::Scan {

@@ -23,7 +23,7 @@ problems!(ShowProblems: ANY, &[Code::Unavailable]);
 /// Returns the cluster's TLS settings, and this node's certificate and trusted certificate authorities.
 #[utoipa::path(
     get, path = "/v1/tls", tag = "access", operation_id = "show_tls",
-    responses((status = 200, description = "With the node's certificate.", body = TlsInfo), ShowProblems),
+    responses((status = 200, description = "The settings and the node's certificate.", body = TlsInfo), ShowProblems),
 )]
 pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -65,7 +65,7 @@ fn record(certificate: &Certificate) -> CertificateRecord {
 /// finalized.
 #[utoipa::path(
     post, path = "/v1/tls", tag = "access", operation_id = "plan_tls",
-    request_body(content = TlsRequest, description = "What is to change.", example = json!({"only": true})),
+    request_body(content = TlsRequest, description = "The setting to change.", example = json!({"only": true})),
     responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
 )]
 pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
@@ -109,7 +109,8 @@ pub(super) fn changed(mut security: Security, asked: TlsRequest) -> Result<Secur
         } => {
             let digest = Digest::parse(&fingerprint.replace(':', "").to_ascii_lowercase()).ok_or_else(|| {
                 let why = format!(
-                    "{fingerprint:?} is no SHA-256 of a certificate: seachange cert show says it; nothing was done"
+                    "{fingerprint:?} is not a SHA-256 certificate fingerprint: seachange cert show prints it; \
+                         nothing was done"
                 );
                 Refusal::malformed(why)
             })?;
@@ -117,7 +118,8 @@ pub(super) fn changed(mut security: Security, asked: TlsRequest) -> Result<Secur
             security.distrusted.insert(digest);
         }
         _ => {
-            let why = "say one thing: {\"only\": true or false}, {\"trust\": a certificate in PEM} or {\"distrust\": its SHA-256}; nothing was done";
+            let why = "specify exactly one of {\"only\": true or false}, {\"trust\": a certificate in PEM} or \
+                 {\"distrust\": its SHA-256}; nothing was done";
             return Err(Refusal::malformed(why));
         }
     }

@@ -24,7 +24,7 @@ problems!(ListProblems: ANY, &[Code::Unavailable]);
 /// Returns metadata only, because the cluster stores just a hash of each token.
 #[utoipa::path(
     get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
-    responses((status = 200, description = "By principal.", body = TokenList), ListProblems),
+    responses((status = 200, description = "The tokens, sorted by principal.", body = TokenList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>, Refusal> {
     let (index, catalog) = api.decided_catalog().await?;
@@ -44,7 +44,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
 /// The token appears only in this response, and cannot be retrieved later. Send it as `Authorization: Bearer TOKEN`.
 #[utoipa::path(
     post, path = "/v1/tokens", tag = "access", operation_id = "make_token",
-    request_body(content = TokenRequest, description = "Whose, and for how long.", example = json!({"principal": "ada", "roles": ["client"]})),
+    request_body(content = TokenRequest, description = "The token's principal, roles and expiry time.", example = json!({"principal": "ada", "roles": ["client"]})),
     responses((status = 200, description = "The token.", body = TokenMade), ChangeProblems),
 )]
 pub(super) async fn make(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
@@ -77,8 +77,8 @@ pub(super) async fn make(State(api): State<Arc<Api>>, request: Request) -> Resul
 /// All nodes reject the token from then on, and pending requests that were authenticated with it are not applied.
 #[utoipa::path(
     delete, path = "/v1/tokens/{token}", tag = "access", operation_id = "revoke_token",
-    params(("token" = String, Path, description = "Its id, as in the list.", example = "0123456789abcdef")),
-    responses((status = 200, description = "The entry.", body = AccessChanged), ChangeProblems),
+    params(("token" = String, Path, description = "The token's id, as listed by `GET /v1/tokens`.", example = "0123456789abcdef")),
+    responses((status = 200, description = "The log entry that revoked the token.", body = AccessChanged), ChangeProblems),
 )]
 pub(super) async fn revoke(
     State(api): State<Arc<Api>>,
@@ -87,7 +87,7 @@ pub(super) async fn revoke(
 ) -> Result<Response, Refusal> {
     let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
     let unknown = || {
-        let why = format!("{token:?} is no token's id: `GET /v1/tokens` lists them; nothing was done");
+        let why = format!("{token:?} is not a token id: `GET /v1/tokens` lists them; nothing was done");
         Refusal::new(Code::ChangeRefused, why)
     };
     let token = TokenId::read(&token).ok_or_else(unknown)?;

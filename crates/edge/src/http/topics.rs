@@ -26,7 +26,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
 /// Their records are written and read with the Kafka protocol.
 #[utoipa::path(
     get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
-    responses((status = 200, description = "By name.", body = TopicList), ListProblems),
+    responses((status = 200, description = "The topics, sorted by name.", body = TopicList), ListProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, Refusal> {
     let ((index, catalog), streams) = (api.decided_catalog().await?, api.cluster.streams());
@@ -51,7 +51,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>,
     post, path = "/v1/topics/{topic}", tag = "streams", operation_id = "create_topic",
     params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
     request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"partitions": 6})),
-    responses((status = 200, description = "The entry.", body = TopicChanged), Problems),
+    responses((status = 200, description = "The log entry that created the topic.", body = TopicChanged), Problems),
 )]
 pub(super) async fn create(
     State(api): State<Arc<Api>>,
@@ -71,7 +71,7 @@ pub(super) async fn create(
     patch, path = "/v1/topics/{topic}", tag = "streams", operation_id = "alter_topic",
     params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
     request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"configs": {"retention.ms": "-1"}})),
-    responses((status = 200, description = "The entry.", body = TopicChanged), Problems),
+    responses((status = 200, description = "The log entry that changed the topic.", body = TopicChanged), Problems),
 )]
 pub(super) async fn alter(
     State(api): State<Arc<Api>>,
@@ -90,7 +90,7 @@ pub(super) async fn alter(
 #[utoipa::path(
     delete, path = "/v1/topics/{topic}", tag = "streams", operation_id = "delete_topic",
     params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
-    responses((status = 200, description = "The entry.", body = TopicChanged), Problems),
+    responses((status = 200, description = "The log entry that deleted the topic.", body = TopicChanged), Problems),
 )]
 pub(super) async fn delete(
     State(api): State<Arc<Api>>,

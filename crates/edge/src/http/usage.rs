@@ -23,7 +23,7 @@ problems!(Problems: READ);
 #[utoipa::path(
     get, path = "/v1/apps/{app}/usage", tag = "applications", operation_id = "show_usage",
     params(("app" = String, Path, description = "The application's name.", example = "ledger"), ConsistencyParameter),
-    responses((status = 200, description = "By command and version, and by consumer.", body = ApplicationUsage), Problems),
+    responses((status = 200, description = "The usage by command and version, and by consumer.", body = ApplicationUsage), Problems),
 )]
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
@@ -75,14 +75,14 @@ pub(super) fn of_tables_dropped(
     let dropped = change::tables_dropped(&catalog, plan, safeguards).into_iter();
     let checks = dropped.map(|(table, written)| {
         let when = match written.map(|hour| now_ms.saturating_sub(hour.0) / 3_600_000) {
-            None => "was not written since that is noted".to_owned(),
-            Some(0) => "was written last within this hour".to_owned(),
-            Some(hours) => format!("was written last {hours} hours ago"),
+            None => "has not been written since tracking began".to_owned(),
+            Some(0) => "was last written within the past hour".to_owned(),
+            Some(hours) => format!("was last written {hours} hours ago"),
         };
         Check {
             name: "table_usage".to_owned(),
             verdict: Verdict::Met,
-            what: format!("table {table}, which is left out, {when}"),
+            what: format!("table {table}, which is dropped, {when}"),
         }
     });
     checks.collect()
@@ -107,7 +107,8 @@ pub(super) async fn of_dropped(
         name: "usage".to_owned(),
         verdict: Verdict::Warning,
         what: format!(
-            "clients have sent version {} of command {} {} times, the last time {} s ago in log time: they would be refused",
+            "clients have sent version {} of command {} {} times, most recently {} s ago in log time: they would \
+                 be rejected",
             used.version,
             used.command,
             used.count,

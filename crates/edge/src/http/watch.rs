@@ -48,10 +48,10 @@ impl Parameters for WatchParameters {
     get, path = "/v1/watch", tag = "cluster", operation_id = "watch",
     params(
         WatchParameters,
-        ("Last-Event-ID" = Option<u64>, Header, description = "The `index` of the last record that came."),
+        ("Last-Event-ID" = Option<u64>, Header, description = "The `index` of the last record that the client received."),
     ),
     responses(
-        (status = 200, description = "Records, as they come.", content(
+        (status = 200, description = "A stream of records.", content(
             (WatchRecord = "application/x-ndjson"), (WatchRecord = "text/event-stream"),
         )),
         Problems,
@@ -82,7 +82,12 @@ fn kinds(asked: Option<&str>) -> Result<BTreeSet<&'static str>, Refusal> {
     };
     let named = asked.split(',').map(|name| {
         let known = KINDS.into_iter().find(|kind| *kind == name);
-        known.ok_or_else(|| Refusal::malformed(format!("there is no kind {name:?}: give some of {}", KINDS.join(", "))))
+        known.ok_or_else(|| {
+            Refusal::malformed(format!(
+                "unknown kind {name:?}: use one or more of {}",
+                KINDS.join(", ")
+            ))
+        })
     });
     named.collect()
 }

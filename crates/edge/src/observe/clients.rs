@@ -11,7 +11,7 @@ pub(crate) struct Clients(Mutex<BTreeMap<String, u64>>);
 
 impl Clients {
     /// Counts a connection until the returned guard is dropped.
-    #[must_use = "it counts only for as long as it lives"]
+    #[must_use = "the connection is counted only until the guard is dropped"]
     pub fn hold(&self, binary: &str) -> Connected<'_> {
         let binary = self.with(|clients| {
             let is_told = clients.contains_key(binary) || clients.len() < RELEASES_TOLD;

@@ -44,7 +44,7 @@ impl Counted {
                 .stalled
                 .get_or_insert_with(|| clock.sleep_until(clock.now() + limit));
             ready!(stalled.as_mut().poll(context));
-            let reason = format!("the client took nothing for {limit:?}");
+            let reason = format!("the client read nothing for {limit:?}");
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)));
         };
         self.stalled = None;

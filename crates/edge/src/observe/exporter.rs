@@ -24,7 +24,7 @@ pub struct Endpoint {
 
 /// The error returned when an [`Endpoint`] cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is no OTLP endpoint that a node can speak to: {reason}")]
+#[error("{given:?} is not a supported OTLP endpoint: {reason}")]
 pub struct InvalidEndpoint {
     given: String,
     reason: &'static str,
@@ -40,19 +40,20 @@ impl FromStr for Endpoint {
         };
         if text.starts_with("https://") {
             return Err(invalid(
-                "traces are exported without TLS; run a collector beside each node and give it as http://127.0.0.1:4318",
+                "traces are exported without TLS; run a collector next to each node and specify it as \
+                     http://127.0.0.1:4318",
             ));
         }
         let rest = text
             .strip_prefix("http://")
-            .ok_or_else(|| invalid("give it as http://HOST:PORT, mostly with port 4318"))?;
+            .ok_or_else(|| invalid("use the form http://HOST:PORT; the usual port is 4318"))?;
         let (address, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
         let sound = path
             .bytes()
             .all(|byte| byte.is_ascii_graphic() && byte != b'?' && byte != b'#');
         if Options::new([address]).check().is_err() || !sound {
             return Err(invalid(
-                "give it as http://HOST:PORT, with a plain path behind it if the collector needs one",
+                "use the form http://HOST:PORT, followed by a plain path if the collector needs one",
             ));
         }
         let path = format!("{}/v1/traces", path.trim_end_matches('/'));
@@ -140,7 +141,7 @@ impl Exporter {
         let answer = answer.map_err(|error| error.to_string())?;
         match answer.status {
             200..=299 => Ok(otlp::refused(&answer.body)),
-            status => Err(format!("it answered with status {status}")),
+            status => Err(format!("the collector responded with status {status}")),
         }
     }
 
@@ -158,7 +159,7 @@ impl Exporter {
             && let Some(also) = self.failures.happened(self.environment.clock.now())
         {
             let endpoint = &self.endpoint;
-            tracing::warn!(%endpoint, dropped, reason, also_since_the_last_line = also, "the collector did not take all traces");
+            tracing::warn!(%endpoint, dropped, reason, also_since_the_last_line = also, "the collector did not accept all traces");
         }
     }
 }

@@ -101,7 +101,7 @@ mod tests {
         }
         assert!(!kept.is_slow(1));
         kept.keep(trace(1000), true, now);
-        assert!(!kept.is_slow(2), "1 made room for 1000");
+        assert!(!kept.is_slow(2), "1000 should have evicted 1");
         let list = kept.list(now);
         assert_eq!(list.slowest.len(), TRACES_SLOWEST_MAX);
         assert_eq!(

@@ -80,28 +80,25 @@ impl EdgeMeasures {
 
     pub fn page(&self, page: &mut Page) {
         self.routes_part(page);
-        let mut open = page.gauge("seachange_connections", "Connections of clients that are open.");
+        let mut open = page.gauge("seachange_connections", "Open client connections.");
         open.of(&[("protocol", "http")], self.http_open.get());
         open.of(&[("protocol", "frames")], self.frames_open.get());
-        let mut accepted = page.counter(
-            "seachange_connections_total",
-            "Connections of clients that were accepted.",
-        );
+        let mut accepted = page.counter("seachange_connections_total", "Accepted client connections.");
         accepted.of(&[("protocol", "http")], self.http_accepted.get());
         accepted.of(&[("protocol", "frames")], self.frames_accepted.get());
         page.gauge(
             "seachange_connections_waiting",
-            "Connections that wait for a place, because all are taken.",
+            "Connections that are waiting for a slot because the connection limit is reached.",
         )
         .is(self.waiting.get());
         page.counter(
             "seachange_connections_late_total",
-            "Connections that came while all places were taken.",
+            "Connections that arrived while the connection limit was reached.",
         )
         .is(self.late.get());
         page.counter(
             "seachange_connections_turned_away_total",
-            "Connections that waited for a place and got none.",
+            "Connections that waited for a slot and were rejected.",
         )
         .is(self.turned_away.get());
         page.counter("seachange_received_bytes_total", "Bytes received from clients.")
@@ -110,11 +107,14 @@ impl EdgeMeasures {
             .is(self.sent_bytes.get());
         page.gauge("seachange_held_requests", "Requests held until there is a leader.")
             .is(self.held.get());
-        page.gauge("seachange_held_bytes", "Bytes of those.")
-            .is(self.held_bytes.get());
+        page.gauge(
+            "seachange_held_bytes",
+            "Bytes of the requests held until there is a leader.",
+        )
+        .is(self.held_bytes.get());
         let mut forwarded = page.counter(
             "seachange_forwarded_total",
-            "Requests passed on to the leader, by what came of it.",
+            "Requests forwarded to the leader, by result.",
         );
         forwarded.of(&[("result", "answered")], self.forwarded.get());
         forwarded.of(&[("result", "nothing_done")], self.forwarded_in_vain.get());
@@ -124,11 +124,11 @@ impl EdgeMeasures {
             "Commands that took longer than --slow-command-ms.",
         )
         .is(self.slow_commands.get());
-        page.counter("seachange_traces_total", "Commands whose stages were kept.")
+        page.counter("seachange_traces_total", "Commands that were traced.")
             .is(self.traces.get());
         let mut spans = page.counter(
             "seachange_spans_total",
-            "Spans for the OpenTelemetry collector, by what came of them.",
+            "Spans for the OpenTelemetry collector, by result.",
         );
         spans.of(&[("result", "exported")], self.spans_exported.get());
         spans.of(&[("result", "dropped")], self.spans_dropped.get());
@@ -136,7 +136,7 @@ impl EdgeMeasures {
 
     fn routes_part(&self, page: &mut Page) {
         let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut requests = page.counter("seachange_requests_total", "Requests of clients, by route and status.");
+        let mut requests = page.counter("seachange_requests_total", "Client requests, by route and status.");
         for (route, measures) in &routes {
             for (status, count) in (100..)
                 .zip(measures.statuses.iter())
@@ -147,7 +147,7 @@ impl EdgeMeasures {
         }
         let mut took = page.histogram(
             "seachange_request_seconds",
-            "From the head of a request until its answer, or the beginning of it for streams.",
+            "Time from receiving a request's head to its response, or to the start of a streaming response.",
         );
         for (route, measures) in &routes {
             took.shows(&[("route", route)], &measures.took);

@@ -138,7 +138,7 @@ impl Observer {
         let mut page = Page::default();
         page.gauge(
             "seachange_leader_confirmed",
-            "1 where a leader confirmed for this page that this node reaches it and a majority of the voters.",
+            "1 if a leader confirmed during this scrape that this node reaches it and a majority of the voters.",
         )
         .is(follows);
         page.gauge("seachange_ready", "1 if the node passes its readiness check.")
@@ -254,7 +254,7 @@ impl Observer {
             took_ms = trace.total_us / 1000,
             stages = stages.join(", "),
             also_since_the_last_line = also,
-            "a command was slow"
+            "slow command"
         );
     }
 

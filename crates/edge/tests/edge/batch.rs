@@ -96,7 +96,11 @@ async fn batch_runs_concurrently_and_streams_results() {
     let body = lines(&["transfer", "wait", "transfer"]);
     let mut open = served.browser.open("POST", BATCH, &[LINES], body.as_bytes()).await;
     assert!(open.record().await.unwrap().contains("\"line\":1"));
-    assert_eq!(served.fake.state.lock().requests.len(), 3, "the third waits for nobody");
+    assert_eq!(
+        served.fake.state.lock().requests.len(),
+        3,
+        "the third command should be submitted without waiting"
+    );
     served.fake.gate.add_permits(1);
     assert!(open.record().await.unwrap().contains("\"line\":2"));
     assert!(open.record().await.unwrap().contains("\"line\":3"));
@@ -293,11 +297,7 @@ async fn batch_resumes_at_first_unexecuted_command() {
         .iter()
         .map(|request| request.payload.clone())
         .collect();
-    assert_eq!(
-        payloads,
-        ["0", "1", "1", "2"],
-        "none is skipped and none comes before another"
-    );
+    assert_eq!(payloads, ["0", "1", "1", "2"], "no command may be skipped or reordered");
 }
 
 #[tokio::test]
@@ -316,7 +316,7 @@ async fn unknown_outcome_is_retried_only_with_session() {
             ("unknown", "outcome_unknown"),
             ("failed", "unavailable")
         ]),
-        "the third must not come before the others"
+        "the third command must not be applied before the others"
     );
     assert_eq!(served.fake.state.lock().requests.len(), 3);
 

@@ -289,7 +289,7 @@ async fn change_record_shows_safeguards_and_revert() {
     let shown = served.browser.get("/v1/changes/9").await.json();
     assert_eq!(
         shown["confirm_by_ms"], 5,
-        "by the clocks, and not by the log that is ahead of them"
+        "the deadline should be in wall-clock time, not in log time, which is ahead"
     );
     let shown = served.browser.get("/v1/changes/10").await.json();
     assert_eq!(shown["reverts_on_trap"], false);
@@ -431,7 +431,7 @@ async fn watch_streams_updates_until_change_ends() {
     assert!(answer.text().starts_with("id: 9\ndata: {\"id\":9"), "{}", answer.text());
     let headers = [headers[0], ("Last-Event-ID", "9")];
     let answer = served.browser.call("GET", "/v1/changes/9/watch", &headers, b"").await;
-    assert_eq!(answer.status, 204, "a browser that connects again");
+    assert_eq!(answer.status, 204, "a reconnecting browser should get 204");
     let answer = served.browser.get("/v1/changes/8/watch").await;
     assert_eq!(answer.problem(), (404, "unknown_change".into()));
 }

@@ -109,7 +109,7 @@ async fn session_is_read_from_headers() {
     assert_eq!(
         served.fake.state.lock().requests.len(),
         1,
-        "none of them came near the log"
+        "no invalid request should be submitted"
     );
 }
 
@@ -128,7 +128,7 @@ async fn command_failures_are_problems_with_index() {
         assert_eq!(answer.problem(), (status, code.into()), "{target}");
     }
     let answer = served.browser.post("/v1/apps/ledger/commands/trap", "{}").await;
-    assert_eq!(answer.json()["index"], 15, "names that nothing can have took no entry");
+    assert_eq!(answer.json()["index"], 15, "invalid names should not use a log entry");
     assert_eq!(answer.json()["type"], "/v1/errors/application_trapped");
 }
 

@@ -130,7 +130,7 @@ async fn stream_read_starts_at_consumer_offset() {
     let answer = served.browser.get("/v1/streams/no.such?consumer=audit").await;
     assert_eq!(answer.problem(), (404, "unknown_stream".into()));
     let from = served.browser.get(&format!("{stream}?consumer=audit&from=8")).await;
-    assert_eq!(offsets(from.text()), [8, 9], "`from` goes before");
+    assert_eq!(offsets(from.text()), [8, 9], "`from` should take precedence");
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ pub fn check_documented(method: &str, target: &str, answer: &Answer) {
     let named = (answer.status.to_string(), json["code"].as_str().unwrap().to_owned());
     assert!(
         codes(operation).contains(&named),
-        "{method} {template} does not name {named:?}"
+        "{method} {template} does not document {named:?}"
     );
 }
 
@@ -78,7 +78,7 @@ fn documented_codes_match_error_table() {
     let mut seen = BTreeSet::new();
     for (method, path, operation) in operations() {
         let codes = codes(operation);
-        assert!(!codes.is_empty(), "{method} {path} names no problem");
+        assert!(!codes.is_empty(), "{method} {path} documents no problem");
         for (status, name) in codes {
             let code = Code::from_name(&name).unwrap_or_else(|| panic!("{method} {path}: {name}"));
             assert_eq!(code.http_status().to_string(), status, "{method} {path}: {name}");
@@ -99,7 +99,7 @@ fn documented_codes_match_error_table() {
         .iter()
         .filter(|code| !seen.contains(code) && !elsewhere.contains(code))
         .collect();
-    assert_eq!(missing, Vec::<&Code>::new(), "no operation names them");
+    assert_eq!(missing, Vec::<&Code>::new(), "no operation documents these codes");
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn openapi_document_is_complete() {
             missing.insert(name.to_owned());
         }
     });
-    assert_eq!(missing, BTreeSet::new(), "schemas that are referred to");
+    assert_eq!(missing, BTreeSet::new(), "referenced schemas are missing");
 }
 
 fn references(value: &Value, visit: &mut impl FnMut(&str)) {
@@ -259,7 +259,7 @@ async fn docs_are_served_without_external_resources() {
     for text in files {
         assert!(
             !text.contains("http://") && !text.contains("https://"),
-            "it asks somebody else"
+            "the page refers to an external resource"
         );
     }
     let answer = served.browser.get("/v1/docs/other.js").await;

@@ -25,7 +25,7 @@ async fn drain_finishes_requests_and_rejects_new_ones() {
         served.fake.seen(2).await;
         let drain = served.edge.drain(LONG);
         let during = async {
-            assert_eq!(stream.record().await, None, "a stream that is followed ends");
+            assert_eq!(stream.record().await, None, "a followed stream should end");
             framer.send(&[(2, FromClient::Submit(submit("transfer", "{}")))]).await;
             let (correlation, answer) = framer.next().await.unwrap();
             assert_eq!(correlation, 2);

@@ -314,7 +314,7 @@ impl Fake {
                         bytes_here: 0,
                         since: TimeMs(1),
                     });
-                    assert!(chunk.at <= module.bytes_here, "pieces come in order");
+                    assert!(chunk.at <= module.bytes_here, "chunks must arrive in order");
                     module.bytes_here = module.bytes_here.max(chunk.at + chunk.bytes.len() as u64);
                     Decision::Done { index }
                 }

@@ -82,7 +82,7 @@ impl Framer {
                 return Some((frame.correlation, FromServer::decode(&frame).unwrap()));
             }
             if self.stream.read_buf(&mut self.input).await.unwrap() == 0 {
-                assert!(self.input.is_empty(), "it ended in the middle of a frame");
+                assert!(self.input.is_empty(), "the connection closed in the middle of a frame");
                 return None;
             }
         }
@@ -102,7 +102,7 @@ impl Framer {
             let (correlation, answer) = self.next().await.unwrap();
             assert!(
                 answers.insert(correlation, answer).is_none(),
-                "{correlation} was answered twice"
+                "{correlation} received two responses"
             );
         }
         answers

@@ -49,7 +49,7 @@ async fn handshake_checks_version_and_cluster() {
     ] {
         let (mut framer, answer) = Framer::greet(&served.browser, hello).await;
         assert_eq!(code_of(&answer), code);
-        assert_eq!(framer.next().await, None, "and the connection is closed");
+        assert_eq!(framer.next().await, None, "the connection should be closed");
     }
     served.fake.state.lock().catalog.cluster.id.0 = 0;
     let (_framer, answer) = Framer::greet(&served.browser, hello()).await;
@@ -246,7 +246,7 @@ async fn request_is_held_until_leader_exists() {
     assert_eq!(
         (error.code, error.leader_http),
         (Code::NoLeader, None),
-        "but not for ever"
+        "the request should eventually time out"
     );
 }
 
@@ -299,7 +299,7 @@ async fn malformed_frame_closes_connection_after_replies() {
         framer.stream.write_all(&garbage).await.unwrap();
         served.fake.gate.add_permits(1);
         let (first, _) = framer.next().await.unwrap();
-        assert_eq!(first, 1, "what was asked before is answered");
+        assert_eq!(first, 1, "the earlier request should get its reply");
         let (correlation, answer) = framer.next().await.unwrap();
         assert_eq!((correlation, code_of(&answer)), (0, Code::Malformed), "{garbage:?}");
         assert_eq!(framer.next().await, None);

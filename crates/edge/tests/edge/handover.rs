@@ -51,7 +51,11 @@ async fn requests_are_forwarded_to_successor() {
     assert_eq!(old.browser.get("/v1/handover").await.json()["served_by"], "another");
 
     let own = old.browser.call("GET", row, &[("seachange-here", "1")], b"").await;
-    assert_eq!(own.problem().1, "row_not_found", "it has none itself");
+    assert_eq!(
+        own.problem().1,
+        "row_not_found",
+        "the old cluster should not have the row"
+    );
 
     // Each cluster now considers the other its successor.
     let (fence, index) = (fence(&old), Index(10));

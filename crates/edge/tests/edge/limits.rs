@@ -101,12 +101,15 @@ async fn connection_over_limit_waits_for_slot() {
         let answer = first
             .ask(correlation, FromClient::Submit(submit("transfer", "{}")))
             .await;
-        assert!(matches!(answer, FromServer::Reply(_)), "those that are in are served");
+        assert!(
+            matches!(answer, FromServer::Reply(_)),
+            "admitted connections should be served"
+        );
     }
     let mut byte = [0; 1];
     assert!(
         poll!(Box::pin(third.read(&mut byte))).is_pending(),
-        "it is not its turn"
+        "the third connection should still be waiting"
     );
     drop(second);
     assert_eq!(Open::read(third).await.status, 200);
@@ -168,7 +171,11 @@ async fn stalled_client_is_disconnected() {
     let answer = Open::read(stream).await;
     assert_eq!(answer.status, 200);
     let all_gone = served.edge.drain(Duration::from_secs(60)).await;
-    assert_eq!(all_gone, Drained::Clean, "the connection ended by itself");
+    assert_eq!(
+        all_gone,
+        Drained::Clean,
+        "the stall timeout should close the connection"
+    );
 }
 
 #[tokio::test]

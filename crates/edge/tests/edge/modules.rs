@@ -37,7 +37,11 @@ async fn repeated_upload_resends_only_last_chunk() {
     let answer = served.browser.call("PUT", &target, &[], &bytes).await;
     assert_eq!(answer.status, 200);
     let again = [&all[..], &all[2..]].concat();
-    assert_eq!(pieces(&served.fake), again, "so that it is not deleted before the plan");
+    assert_eq!(
+        pieces(&served.fake),
+        again,
+        "the last chunk should be resent, so that the module is not deleted before the plan"
+    );
 }
 
 #[tokio::test]

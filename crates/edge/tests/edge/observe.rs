@@ -91,13 +91,13 @@ async fn trace_is_returned_only_on_request() {
     assert_eq!(
         (trace.index, trace.status),
         (Some(13), 422),
-        "a failure has its way too"
+        "a failed command should be traced too"
     );
     let list = served.browser.get("/v1/traces").await.json();
     assert_eq!(
         list["recent"].as_array().unwrap().len(),
         2,
-        "those that were asked for: {list}"
+        "only requested traces should be listed as recent: {list}"
     );
     assert_eq!(list["slowest"].as_array().unwrap().len(), 3, "{list}");
 }
@@ -154,14 +154,14 @@ async fn forwarded_command_includes_leader_stages() {
     assert_eq!(
         there["recent"][0]["trace_id"],
         trace.trace_id.as_str(),
-        "kept there too: {there}"
+        "the leader should retain the trace too: {there}"
     );
 
     let plain = follower.browser.post(TRANSFER, "{}").await;
     assert_eq!(
         (plain.status, trace_of(&plain)),
         (200, None),
-        "the leader's answer to the node is kept back"
+        "the leader's trace header should not reach the client"
     );
     let page = follower.browser.get("/metrics").await.text();
     assert!(

@@ -63,7 +63,11 @@ async fn follower_forwards_writes_to_leader() {
         .await;
     assert_eq!(answer.json(), json!({"change": 9, "index": 14}));
     let answer = follower.browser.get("/v1/changes/8").await;
-    assert_eq!(answer.problem(), (404, "unknown_change".into()), "reads stay here");
+    assert_eq!(
+        answer.problem(),
+        (404, "unknown_change".into()),
+        "reads should not be forwarded"
+    );
     let bytes = b"module";
     let target = format!("/v1/modules/{}", machine::Digest::of(bytes));
     assert_eq!(follower.browser.call("PUT", &target, &[], bytes).await.status, 200);
@@ -227,7 +231,12 @@ async fn write_is_retried_when_leader_is_unreachable() {
         follower.fake.change_with(|state| state.leader = Some(ME));
     };
     let (answer, ()) = futures::future::join(held, elected).await;
-    assert_eq!(answer.status, 200, "nothing had been sent: {}", answer.text());
+    assert_eq!(
+        answer.status,
+        200,
+        "an unsent write should be retried: {}",
+        answer.text()
+    );
 }
 
 #[tokio::test]

@@ -73,7 +73,7 @@ async fn follow_streams_new_events() {
     served.fake.emit("ledger.transfers", b"2");
     served.fake.emit("ledger.transfers", b"3");
     assert_eq!(offsets(&open.record().await.unwrap()), [2]);
-    assert_eq!(open.record().await, None, "the limit ends it");
+    assert_eq!(open.record().await, None, "the limit should end the response");
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn offset_past_end_fails_unless_node_lags() {
     lags(usize::from(u16::MAX));
     let follow = format!("{beyond}&follow=true");
     let mut open = served.browser.open("GET", &follow, &[], b"").await;
-    assert_eq!(open.line().await.unwrap(), "", "it waits");
+    assert_eq!(open.line().await.unwrap(), "", "the reader should wait");
     (1..4).for_each(|_| served.fake.emit("ledger.transfers", b"0"));
     assert_eq!(offsets(&open.record().await.unwrap()), [3]);
 
@@ -138,7 +138,7 @@ async fn offset_past_end_fails_unless_node_lags() {
     while let Some(line) = open.line().await {
         assert_eq!(
             line, "",
-            "the answer is cut once it is certain that others pass the reader by"
+            "the response should end once the offset is confirmed to be past the end"
         );
     }
 }
@@ -161,7 +161,7 @@ async fn reconnect_after_end_returns_204() {
     assert_eq!(
         again("?limit=3", "1").await,
         (200, 1),
-        "the limit is that of all connections"
+        "the limit should apply across reconnects"
     );
     assert_eq!(again("?limit=3&follow=true", "2").await, (204, 0));
     assert_eq!(again("?from=1&limit=3&follow=true", "2").await, (200, 1));
@@ -241,7 +241,7 @@ async fn followed_batches_include_events_and_heartbeats() {
         }
         empty += heartbeats;
     }
-    assert_eq!(events, [0, 1], "the limit ends it");
+    assert_eq!(events, [0, 1], "the limit should end the response");
 }
 
 #[tokio::test]
@@ -333,7 +333,7 @@ async fn reader_overtaken_by_trim_is_disconnected() {
             other => break other,
         }
     };
-    assert_eq!(rest, None, "nothing is left out without a word");
+    assert_eq!(rest, None, "no event may be skipped silently");
     let answer = served.browser.get(&format!("{STREAM}?from=1&follow=true")).await;
     assert_eq!(answer.problem(), (410, "events_trimmed".into()));
 }

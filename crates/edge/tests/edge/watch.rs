@@ -39,7 +39,7 @@ async fn watch_sends_current_state_then_updates() {
     assert_eq!(
         (&begun["kind"], &begun["change"]["id"]),
         (&json!("change"), &json!(9)),
-        "one that has ended is no news"
+        "a change that has ended should be omitted"
     );
 
     // New entries alone produce no record. The switch produces one for the change and one for the application.
@@ -94,7 +94,7 @@ async fn resumed_watch_includes_ended_changes() {
         let first = open.record().await.unwrap();
         match shown {
             true => assert_eq!(first, "id: 10"),
-            false => assert_eq!(first, ": still here", "nothing but signs of life"),
+            false => assert_eq!(first, ": still here", "only heartbeats should be sent"),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Gauge {
     }
 
     /// Adds `count` to the gauge until the returned guard is dropped.
-    #[must_use = "it counts only for as long as it lives"]
+    #[must_use = "the gauge is decremented as soon as the guard is dropped"]
     pub fn hold(&self, count: u64) -> Held<'_> {
         self.0.fetch_add(count, Ordering::Relaxed);
         Held { gauge: self, count }

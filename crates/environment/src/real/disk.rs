@@ -221,7 +221,7 @@ mod tests {
             (0, 3, ""),
         ] {
             let read = file.read_vec_at(bytes, offset).unwrap();
-            assert_eq!(read, expected.as_bytes(), "{bytes} from {offset} on");
+            assert_eq!(read, expected.as_bytes(), "{bytes} bytes at offset {offset}");
         }
     }
 }

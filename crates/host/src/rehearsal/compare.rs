@@ -510,13 +510,13 @@ mod tests {
             assert_eq!(
                 check(applied("1"), trapped("it trapped"), &[expected]),
                 "failure:application_trapped: applied 1 → it trapped",
-                "nobody means a trap"
+                "a trap is never expected"
             );
         }
         assert_eq!(
             check(trapped("it trapped"), applied("1"), &["reply:put"]),
             "as expected",
-            "it is mended"
+            "fixing a trap can be expected"
         );
     }
 

@@ -31,7 +31,7 @@ impl Fixture {
         let (manifest, code) = (manifest(), code());
         REGISTRY
             .prepare(&manifest, &code, Some(MODULE))
-            .expect("the kept module runs");
+            .expect("the checked-in module runs");
         Fixture {
             host: REGISTRY.host(),
             manifest,
@@ -304,7 +304,7 @@ fn non_json_document_or_result_is_refused() {
 #[test]
 fn manifest_matches_checked_in_file() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/transform/manifest.toml");
-    let kept = std::fs::read_to_string(kept).expect("it is kept");
+    let kept = std::fs::read_to_string(kept).expect("the manifest is checked in");
     let manifest = manifest();
     for line in [
         format!("application = \"{}\"", manifest.application),

@@ -102,8 +102,8 @@ impl Engine {
         Engine::new(GUEST_STACK_BYTES, Reservation::Ahead).or_else(|refused| {
             let engine = Engine::new(GUEST_STACK_BYTES, Reservation::AsNeeded)?;
             tracing::info!(
-                "this process has little address space: applications run with smaller reservations, a little slower \
-                 ({refused:#})"
+                "this process has limited address space: applications use smaller reservations and run slightly \
+                     slower ({refused:#})"
             );
             Ok(engine)
         })

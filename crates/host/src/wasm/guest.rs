@@ -42,7 +42,7 @@ impl ResourceLimiter for Guest {
         // If the limits allow the growth but this machine cannot provide the memory, the guest must not observe the
         // failure, because another node may succeed.
         if std::mem::take(&mut self.growth_allowed) {
-            return Err(error.context("this machine could not give a guest the memory that its limits allow"));
+            return Err(error.context("this machine could not allocate memory that the guest's limits allow"));
         }
         Ok(())
     }

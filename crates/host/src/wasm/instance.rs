@@ -74,7 +74,7 @@ impl Instance {
         Instance::start(module).map_err(|ending| match ending {
             Ending::Engine(text) => CallError::Engine(text),
             Ending::Trap(trap) => CallError::Engine(format!(
-                "an application's start function trapped ({trap:?}), although it ran when the module was tried"
+                "an application's start function trapped ({trap:?}), although it passed the module's self-test"
             )),
         })
     }

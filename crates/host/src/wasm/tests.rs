@@ -70,7 +70,7 @@ impl Ready {
     }
 
     fn try_new(text: &str) -> Result<Ready, PrepareError> {
-        let bytes = wat::parse_str(text).expect("the test's own text");
+        let bytes = wat::parse_str(text).expect("valid WAT");
         let registry = Registry::new(Vec::new());
         let (manifest, code) = (manifest("a"), code(&bytes));
         registry.prepare(&manifest, &code, Some(&bytes))?;

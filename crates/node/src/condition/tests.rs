@@ -48,7 +48,8 @@ impl Disk for Tight {
 fn ending(before: u64, now: u64) -> Option<Ending> {
     let directory = tempfile::tempdir().expect("a directory");
     let disk = Arc::new(Tight(AtomicU64::new(before)));
-    let (condition, mut endings) = Condition::read(disk.clone(), directory.path()).expect("no notes yet");
+    let (condition, mut endings) =
+        Condition::read(disk.clone(), directory.path()).expect("a missing notes file is not an error");
     condition.free_bytes();
     disk.0.store(now, Ordering::Relaxed);
     condition.broken("a write failed".to_owned());

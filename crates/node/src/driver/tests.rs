@@ -40,7 +40,7 @@ async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {
             environment.sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.expect("it comes in time");
+    waited.await.expect("the condition is met before the timeout");
 }
 
 async fn submit_in(handle: &Handle, reign: Term) -> Result<Reply, SubmitError> {
@@ -104,7 +104,11 @@ async fn requests_from_earlier_term_are_rejected() {
     let late = submit_in(&node.handle, first).await;
     assert_eq!(late, Err(SubmitError::NotLeader { leader: None }));
     let reply = submit_in(&node.handle, second).await.unwrap();
-    assert_eq!(reply.index, last.next(), "the late one took no place in the log");
+    assert_eq!(
+        reply.index,
+        last.next(),
+        "the stale request was not appended to the log"
+    );
     node.shutdown().await;
 }
 
@@ -138,7 +142,11 @@ fn entry_respects_count_and_size_limits() {
     assert_eq!(fit(ENTRY_PACK_BYTES / 4, 100), 4);
     assert_eq!(fit(ENTRY_PACK_BYTES / 4 + 1, 100), 3);
     assert_eq!(fit(ENTRY_PACK_BYTES, 2), 1);
-    assert_eq!(fit(ENTRY_PACK_BYTES + 1, 2), 1, "one that is larger goes alone");
+    assert_eq!(
+        fit(ENTRY_PACK_BYTES + 1, 2),
+        1,
+        "an oversized submission gets its own entry"
+    );
     let together = std::iter::repeat_n((TOGETHER_COMMANDS_MAX, 10), most);
     assert_eq!(how_many_fit(together), most / TOGETHER_COMMANDS_MAX);
 }

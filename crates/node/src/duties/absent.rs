@@ -51,7 +51,7 @@ mod tests {
         assert!(look(&heard, ABSENT_AFTER).is_empty());
         assert!(
             look(&silent, ABSENT_AFTER + nearly).is_empty(),
-            "it was heard in between"
+            "a response in between resets the timer"
         );
         assert_eq!(look(&silent, ABSENT_AFTER + nearly + ABSENT_AFTER), [NodeId(2)].into());
     }

@@ -18,14 +18,14 @@ impl Duty for Changes {
         // Deadlines are in log time, which advances only when an entry is written.
         let is_over = |deadline| time < deadline && deadline <= look.log_time;
         if catalog.deadline().is_some_and(is_over) {
-            return Some(Due::new(Body::Tick, "letting log time go on past a deadline"));
+            return Some(Due::new(Body::Tick, "advancing log time past a deadline"));
         }
         let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
         let running = running.map(|(id, ..)| id).chain(catalog.securing().map(|(id, ..)| id));
         running.into_iter().find_map(|id| {
             if let Some(without) = change::next_without(catalog, id, &down) {
                 let names: Vec<String> = without.nodes.iter().map(|node| catalog.node_name(*node)).collect();
-                let what = format!("letting change {id} go on without {}", names.join(" and "));
+                let what = format!("continuing change {id} without {}", names.join(" and "));
                 return Some(Due::new(Body::GoOnWithout(without), what));
             }
             let step = change::report(catalog, id, time).due?;
@@ -34,7 +34,7 @@ impl Duty for Changes {
                 step,
                 reason: String::new(),
             });
-            Some(Due::new(body, format!("taking a step of change {id}: {step:?}")))
+            Some(Due::new(body, format!("advancing change {id}: {step:?}")))
         })
     }
 }

@@ -38,13 +38,13 @@ fn is_known_to_all(catalog: &Catalog, leader: NodeId) -> bool {
 fn next(catalog: &Arc<Catalog>, time: TimeMs, settled: &mut Option<Arc<Catalog>>) -> Option<Due> {
     if settled.as_ref().is_none_or(|settled| !Arc::ptr_eq(settled, catalog)) {
         if let Some(asked) = catalog.to_let_go() {
-            let what = format!("letting version {} of {} go", asked.version, asked.application);
+            let what = format!("retiring version {} of {}", asked.version, asked.application);
             return Some(Due::new(Body::LetGo(asked), what));
         }
         *settled = Some(catalog.clone());
     }
     let module = catalog.module_to_drop(time)?;
-    let what = format!("deleting module {module}, which nothing needs");
+    let what = format!("deleting unused module {module}");
     Some(Due::new(Body::DropModule(DropModule { module }), what))
 }
 
@@ -72,12 +72,15 @@ mod tests {
             voters: [NodeId(1)].into(),
             ..Catalog::default()
         };
-        assert!(is_known_to_all(&catalog, NodeId(1)), "the other is no member");
+        assert!(is_known_to_all(&catalog, NodeId(1)), "node 2 is not a member");
         catalog.learners = [NodeId(2)].into();
         assert!(!is_known_to_all(&catalog, NodeId(1)));
         catalog.cluster.nodes.insert(NodeId(2), node(2, "0.2.0"));
         assert!(is_known_to_all(&catalog, NodeId(1)));
         catalog.voters.insert(NodeId(3));
-        assert!(!is_known_to_all(&catalog, NodeId(1)), "of one nobody knows it yet");
+        assert!(
+            !is_known_to_all(&catalog, NodeId(1)),
+            "the version of node 3 is unknown"
+        );
     }
 }

@@ -12,11 +12,11 @@ impl Duty for Deadlines {
         let step = ChangeStep {
             change: id,
             step: Step::Abort,
-            reason: "not all rows have come in time".to_owned(),
+            reason: "the rows were not copied before the deadline".to_owned(),
         };
         Some(Due::new(
             Body::ChangeStep(step),
-            format!("stopping migration {id}: its time is over"),
+            format!("aborting migration {id}: its deadline has passed"),
         ))
     }
 }

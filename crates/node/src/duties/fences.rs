@@ -19,7 +19,10 @@ impl Duty for Fences {
             },
         };
         (fence.until <= look.log_time).then(|| {
-            let what = format!("serving on: cluster {} has not taken over in time", fence.to.name());
+            let what = format!(
+                "resuming service: cluster {} did not take over in time",
+                fence.to.name()
+            );
             Due::new(Body::HandOver(lift()), what)
         })
     }

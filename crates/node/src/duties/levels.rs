@@ -30,7 +30,7 @@ impl Duty for Levels {
         self.0.take_if(|(level, _)| *level != next.level);
         if self.0.is_none() {
             let minutes = RAISE_LEVEL_AFTER.as_secs() / 60;
-            info!(level = %next.level, minutes, "every member knows the next level: it rises by itself, unless it is held");
+            info!(level = %next.level, minutes, "every member supports the next level; it will be enabled automatically unless the level is held");
         }
         let (_, since) = *self.0.get_or_insert((next.level, look.now));
         let is_due = look.now - since >= RAISE_LEVEL_AFTER;
@@ -112,14 +112,10 @@ mod tests {
         let mut levels = Levels::default();
         let mut due = |registered, reported, now| due_at(&mut levels, 1, (registered, reported), now);
         let nearly = RAISE_LEVEL_AFTER - Duration::from_millis(1);
-        assert_eq!(due(1, 1, Duration::ZERO), None, "node 2 does not know it");
+        assert_eq!(due(1, 1, Duration::ZERO), None, "node 2 does not support level 2");
         assert_eq!(due(2, 2, nearly), None);
         assert_eq!(due(2, 2, nearly + nearly), None);
         assert_eq!(due(2, 2, nearly + RAISE_LEVEL_AFTER), Some(Body::RaiseLevel(Level(2))));
-        assert_eq!(
-            due(2, 1, nearly + RAISE_LEVEL_AFTER),
-            None,
-            "an older binary was put back"
-        );
+        assert_eq!(due(2, 1, nearly + RAISE_LEVEL_AFTER), None, "node 2 was downgraded");
     }
 }

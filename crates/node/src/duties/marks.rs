@@ -31,6 +31,6 @@ impl Duty for Marks {
             return None;
         }
         self.last = look.now;
-        Some(Due::new(Body::MarkDigest, "having the members compare what they hold"))
+        Some(Due::new(Body::MarkDigest, "starting a digest comparison"))
     }
 }

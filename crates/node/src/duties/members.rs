@@ -41,7 +41,7 @@ impl Duty for Members {
             let step = Step::Switch;
             Due::new(
                 Body::ChangeStep(ChangeStep { change, step, reason }),
-                "changing who votes",
+                "changing the set of voters",
             )
         })
     }
@@ -56,7 +56,7 @@ fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
         let plan = PlanMembers {
             before: catalog.voters.clone(),
             voters: left.clone(),
-            reason: "they have not answered for long".to_owned(),
+            reason: "they have been unresponsive for too long".to_owned(),
             ..PlanMembers::default()
         };
         let names: Vec<String> = catalog
@@ -64,7 +64,7 @@ fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
             .intersection(dead)
             .map(|node| catalog.node_name(*node))
             .collect();
-        Due::new(Body::PlanMembers(plan), format!("taking out {}", names.join(" and ")))
+        Due::new(Body::PlanMembers(plan), format!("removing {}", names.join(" and ")))
     })
 }
 
@@ -93,11 +93,11 @@ fn replacement(look: &Look<'_>, gone: &BTreeSet<NodeId>, here: impl Fn(&NodeId) 
     let dropped: BTreeSet<NodeId> = dropped.collect();
     let what = match replaced {
         Some((new, lost)) => format!(
-            "putting node {new} in the place of {}, node {lost}",
+            "promoting node {new} to replace {}, node {lost}",
             catalog.node_name(lost)
         ),
         None if dropped.is_empty() => return None,
-        None => "taking out members that others have followed".to_owned(),
+        None => "removing members that have been replaced".to_owned(),
     };
     let mut voters = catalog.voters.clone();
     if let Some((new, lost)) = replaced {
@@ -107,7 +107,7 @@ fn replacement(look: &Look<'_>, gone: &BTreeSet<NodeId>, here: impl Fn(&NodeId) 
     let plan = PlanMembers {
         before: catalog.voters.clone(),
         voters,
-        reason: "it came under the same name".to_owned(),
+        reason: "a new node joined under the same name".to_owned(),
         beside: Beside {
             dropped,
             ..Beside::default()
@@ -182,11 +182,11 @@ mod tests {
             })
         };
         let second = Duration::from_secs(1);
-        assert_eq!(due(false, true, second), None, "it may come back");
-        assert_eq!(due(true, true, second + REPLACE_AFTER), None, "it is back");
+        assert_eq!(due(false, true, second), None, "node 3 may still return");
+        assert_eq!(due(true, true, second + REPLACE_AFTER), None, "node 3 has returned");
         assert_eq!(due(false, true, second * 2 + REPLACE_AFTER), None);
         let long = second * 3 + REPLACE_AFTER * 2;
-        assert_eq!(due(false, false, long), None, "the other has to catch up");
+        assert_eq!(due(false, false, long), None, "node 4 has not caught up");
         let after = due(false, true, long);
         assert_eq!(after, Some([1, 2, 4].map(NodeId).into()));
     }
@@ -232,7 +232,11 @@ mod tests {
                 other => panic!("{other:?}"),
             })
         };
-        assert_eq!(left(3, &[3]), None, "two tolerate no more than two of three");
+        assert_eq!(
+            left(3, &[3]),
+            None,
+            "two voters tolerate no more failures than two of three"
+        );
         assert_eq!(left(5, &[4]), None);
         assert_eq!(left(5, &[4, 5]), Some(3));
         assert_eq!(left(5, &[3, 4, 5]), None, "there is no majority");

@@ -132,14 +132,14 @@ async fn propose(hands: &Hands, Due { body, what }: Due, failed: &mut String) {
         Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
     );
     match hands.cluster.propose(body).await {
-        Ok(Decision::Refused { reason, .. }) => info!(what, reason, "not done after all"),
-        Ok(_) if is_routine => debug!(what, "the leader has done what was due"),
-        Ok(_) => info!(what, "the leader has done what was due"),
+        Ok(Decision::Refused { reason, .. }) => info!(what, reason, "leader action was rejected"),
+        Ok(_) if is_routine => debug!(what, "leader action completed"),
+        Ok(_) => info!(what, "leader action completed"),
         Err(error) => {
             let text = format!("{what}: {error}");
             // Log each failure once, regardless of the number of retries.
             if text != *failed {
-                warn!(what, %error, "not done; whoever leads tries again");
+                warn!(what, %error, "leader action failed and will be retried");
                 *failed = text;
             }
         }

@@ -21,7 +21,7 @@ impl Duty for Rehearsals {
         self.0
             .retain(|change, _| next.iter().any(|next| next.change == *change));
         let due = next.into_iter().find(|next| self.is_due(look, next))?;
-        let what = format!("opening a window of the rehearsal of change {}", due.change);
+        let what = format!("opening a rehearsal window for change {}", due.change);
         Some(Due::new(Body::OpenWindow(due), what))
     }
 }

@@ -72,7 +72,7 @@ impl Duty for Trims {
             };
             starts.extend(topic.streams().filter_map(start));
         }
-        let what = format!("trimming streams to what is to be kept: {starts:?}");
+        let what = format!("trimming streams to their retention limits: {starts:?}");
         (!starts.is_empty()).then(|| Due::new(Body::TrimStreams(TrimStreams { starts }), what))
     }
 }
@@ -204,7 +204,11 @@ mod tests {
         ] {
             assert_eq!(kept(Some(bytes), None, &extent(0, 5), 0), start, "{bytes}");
         }
-        assert_eq!(kept(Some(1), None, &extent(0, 1), 0), None, "the last one stays");
+        assert_eq!(
+            kept(Some(1), None, &extent(0, 1), 0),
+            None,
+            "the last segment is retained"
+        );
         assert_eq!(kept(Some(1), None, &extent(0, 0), 0), None);
     }
 

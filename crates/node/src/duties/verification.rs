@@ -12,7 +12,7 @@ impl Duty for Verification {
         let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
         let mut next = running.filter_map(|(id, ..)| change::next_verification(catalog, id, look.node, look.log_time));
         let assign = next.next()?;
-        let what = format!("asking nodes to look at their rows for change {}", assign.change);
+        let what = format!("assigning row verification for change {}", assign.change);
         Some(Due::new(Body::AssignVerification(assign), what))
     }
 }

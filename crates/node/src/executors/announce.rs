@@ -54,7 +54,7 @@ pub async fn run(hands: Hands, register: RegisterNode) {
                 .await,
             ),
             Ok(false) => {}
-            Err(error) => warn!(%error, "this node could not be registered yet"),
+            Err(error) => warn!(%error, "cannot register this node yet"),
         }
         if !hands.news(&mut seen).await {
             return;
@@ -118,7 +118,7 @@ async fn step(hands: &Hands, catalog: &Catalog, register: &RegisterNode) -> Resu
             .propose(genesis)
             .await
             .map_err(|error| error.to_string())?;
-        info!(cluster = format!("{:x}", cluster.0), "a new cluster has begun");
+        info!(cluster = format!("{:x}", cluster.0), "created a new cluster");
         return Ok(true);
     }
     if hands.group.leader().is_none() {
@@ -190,13 +190,13 @@ mod tests {
             registers.last().is_some_and(|last| last.level_max == Level(1))
         };
         assert!(!holds(&[(false, false)]));
-        assert!(holds(&[(true, false)]), "it found its own");
-        assert!(holds(&[(false, true)]), "others hold it");
+        assert!(holds(&[(true, false)]), "its own hold is preserved");
+        assert!(holds(&[(false, true)]), "it inherits the hold of another node");
         assert!(holds(&[(false, true), (true, true)]));
         assert!(
             !holds(&[(false, true), (true, false)]),
             "the others were released meanwhile"
         );
-        assert!(!holds(&[(true, false), (false, false)]), "it was released itself");
+        assert!(!holds(&[(true, false), (false, false)]), "its own hold was released");
     }
 }

@@ -71,8 +71,8 @@ impl CutoverTimer {
                 let (_, since) = *self.0.insert(running.unwrap_or((fences, now)));
                 (now - since > CUTOVER_MAX).then(|| {
                     format!(
-                        "no cluster serves: a cutover has been undecided for more than {} s; check that both clusters are running and \
-                         reach each other",
+                        "no cluster is serving: a cutover has been undecided for more than {} s; check that both \
+                             clusters are running and can reach each other",
                         CUTOVER_MAX.as_secs()
                     )
                 })
@@ -123,8 +123,8 @@ async fn check_successor(hands: &Hands, own: &str, fence: &Fence) -> Finding {
         }
     }
     Finding::Unserved(
-        "no cluster serves: this cluster and its successor forward requests to each other; run `seachange migrate switch --from OTHER` at the \
-         cluster that should serve"
+        "no cluster is serving: this cluster and its successor forward requests to each other; run `seachange \
+             migrate switch --from OTHER` at the cluster that should serve"
             .to_owned(),
     )
 }
@@ -149,8 +149,8 @@ async fn check_sources(hands: &Hands, catalog: &Catalog) -> Finding {
 
 fn not_taken_over(old: &str, new: &str) -> Finding {
     Finding::Unserved(format!(
-        "no cluster serves: cluster {old} has handed over to cluster {new}, which has not taken over; run `seachange migrate switch --from OTHER` \
-         at cluster {new}"
+        "no cluster is serving: cluster {old} has handed over to cluster {new}, which has not taken over; run \
+             `seachange migrate switch --from OTHER` at cluster {new}"
     ))
 }
 

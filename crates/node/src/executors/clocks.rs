@@ -56,9 +56,10 @@ fn tell(hands: &Hands, was_off: bool) -> bool {
         (false, true) => warn!(
             node = %hands.node,
             off_ms,
-            "this node's clock is not what most voters' clocks show: set it; log time goes by theirs"
+            "this node's clock differs from the majority of the voters' clocks; synchronize it (log time follows \
+                 the majority)"
         ),
-        (true, false) => info!(node = %hands.node, "this node's clock is right again"),
+        (true, false) => info!(node = %hands.node, "this node's clock is synchronized again"),
         (false, false) | (true, true) => {}
     }
     is_off
@@ -73,8 +74,8 @@ fn tell_ahead(hands: &Hands, was_ahead: bool) -> bool {
         (false, true) => warn!(
             node = %hands.node,
             ahead_ms,
-            "log time is ahead of the clocks, since they were ahead themselves once: it goes on a tenth slower until they have \
-             caught up, and deadlines last as much longer; keep the clocks synchronised"
+            "log time is ahead of the clocks because they were previously too fast; it advances 10% more slowly \
+                 until they catch up, which lengthens deadlines accordingly; keep the clocks synchronized"
         ),
         (true, false) => info!(node = %hands.node, "the clocks have caught up with log time"),
         (false, false) | (true, true) => {}

@@ -16,7 +16,7 @@ pub async fn run(hands: Hands) {
         let now = |difference: &Difference| facts.marked == Some((difference.mark, difference.own));
         if let Some(difference) = difference.filter(now) {
             hands.upkeep.condition().diverged(&format!(
-                "this node's digest before entry {} is {}, and that of a majority of the voters is {}",
+                "this node's digest before entry {} is {}, but a majority of the voters have {}",
                 difference.mark, difference.own, difference.majority
             ));
             return;
@@ -36,6 +36,6 @@ async fn report(hands: &Hands) {
     let node = hands.node;
     let body = Body::ReportDigest(ReportDigest { node, mark, digest });
     if let Err(error) = hands.leader.propose(&*hands.cluster, body).await {
-        warn!(%error, "this node's digest could not be reported; trying again");
+        warn!(%error, "cannot report this node's digest; retrying");
     }
 }

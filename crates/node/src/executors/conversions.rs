@@ -106,10 +106,10 @@ async fn propose(hands: &Hands, batch: Batch) -> Duration {
     let clock = &hands.environment.clock;
     let begun = clock.now();
     match hands.cluster.propose(body).await {
-        Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of rows was not worked on after all"),
+        Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
         Ok(_) => {}
         Err(error) => {
-            warn!(%error, "could not work on a batch of rows; whoever leads goes on");
+            warn!(%error, "cannot process a batch of rows; the leader will retry");
             return EXECUTOR_INTERVAL;
         }
     }

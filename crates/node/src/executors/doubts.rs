@@ -32,7 +32,10 @@ pub async fn run(hands: Hands) {
                 if let Err(why) = doubt.settle(&hands, addresses).await
                     && told.get(other) != Some(&why)
                 {
-                    warn!(why, "no commands are taken until it is known who serves; asking again");
+                    warn!(
+                        why,
+                        "commands are rejected until the serving cluster is known; retrying"
+                    );
                     told.insert(*other, why);
                 }
             }
@@ -60,15 +63,15 @@ impl Doubt {
         let record = there.handover().await.map_err(|error| error.to_string())?;
         if record.cluster != other {
             return Err(format!(
-                "cluster {} answers at the addresses of {other}",
+                "cluster {} responded at the addresses of {other}",
                 record.cluster
             ));
         }
         let (change, step) = match Answer::of(&record, &self.own.name()) {
-            Answer::Undecided => return Err(format!("cluster {other} is just taking over")),
+            Answer::Undecided => return Err(format!("cluster {other} is in the middle of a takeover")),
             Answer::Serves if self.own != self.now => {
                 return Err(format!(
-                    "cluster {other} has taken over from the one whose backup this cluster began with"
+                    "cluster {other} has taken over from the cluster whose backup this cluster was restored from"
                 ));
             }
             Answer::Serves => {
@@ -80,7 +83,7 @@ impl Doubt {
                 (ChangeId(0), HandoverStep::Lift { fence })
             }
         };
-        info!(?step, "cluster {other} has said who serves");
+        info!(?step, "cluster {other} reported which cluster is serving");
         let asked = HandOver {
             to: self.other,
             change,

@@ -53,7 +53,7 @@ async fn introduce(hands: &Hands, join: Option<&String>) {
             },
         };
         if answer.node != hands.node && peers.found(answer.node, &address) {
-            info!(peer = %answer.node, address, "found a member at another address");
+            info!(peer = %answer.node, address, "found a member at a new address");
         }
         addresses.extend(answer.known.into_values());
     }

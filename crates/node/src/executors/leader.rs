@@ -52,7 +52,8 @@ impl Hands {
     pub(super) async fn confirm_leadership(&self) -> Result<(), String> {
         let term = self.current_term();
         let confirmed = self.group.read_index().await;
-        confirmed.map_err(|error| format!("this node could not confirm that it leads its cluster: {error}"))?;
+        confirmed
+            .map_err(|error| format!("this node could not confirm that it is the leader of its cluster: {error}"))?;
         if term.is_none() || self.current_term() != term {
             return Err("this node is not a leader with current state".to_owned());
         }

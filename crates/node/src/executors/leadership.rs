@@ -57,12 +57,12 @@ pub async fn run(hands: Hands) {
             None if reign.is_lonely(&hands, now) => match out_of_reach(&hands).await {
                 // This was only a probe, so do not delay a handover for another reason.
                 better if better.is_empty() => continue,
-                better => ("clients do not reach it", better),
+                better => ("clients cannot reach it", better),
             },
             None => continue,
         };
         if !able.is_empty() {
-            warn!(why, "this node should not lead: handing over");
+            warn!(why, "this node is unfit to lead; transferring leadership");
             hand_over_to(&hands.environment, &hands.group, hands.node, &able).await;
         }
         reign.next = hands.environment.clock.now() + HANDOVER_AGAIN;
@@ -90,7 +90,7 @@ impl Reign {
             () if hands.published.catalog().is_drained(hands.node) => Some(("it is about to be stopped", None)),
             // Nodes of the first release cannot report whether they have more disk space.
             () if !hands.published.catalog().has(Feature::Members) => None,
-            () if hands.room.is_short() => Some(("its disk has too little room", None)),
+            () if hands.room.is_short() => Some(("it is low on disk space", None)),
             () if hands.fitness.is_slow() && now - self.began >= SLOW_REIGN_MIN => {
                 let slowness = hands.fitness.slowness();
                 Some(("it is slow", Some(Unfit::Slow { slowness })))
@@ -174,7 +174,7 @@ pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, 
         .collect();
     others.sort_by_key(|member| std::cmp::Reverse(member.matched));
     for member in others {
-        info!(to = %member.node, "handing leadership over");
+        info!(to = %member.node, "transferring leadership");
         group.hand_over(member.node).await;
         let gone = async {
             while group.is_leader() {

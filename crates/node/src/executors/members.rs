@@ -25,7 +25,7 @@ pub async fn run(hands: Hands) {
         // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
         let taken = timeout(&hands.environment, MEMBERS_TIMEOUT, look(&hands, &view, &near)).await;
         if taken.is_err() {
-            warn!("a change of members takes long: looking again");
+            warn!("a membership change is taking a long time; checking again");
         }
     }
 }
@@ -41,7 +41,7 @@ async fn look(hands: &Hands, view: &View, near: &BTreeSet<NodeId>) {
         // This joint configuration was left by a former leader, because this task completes each of its own changes
         // before starting the next.
         if let Err(error) = hands.group.settle_members().await {
-            warn!(%error, "a change of members could not be finished yet");
+            warn!(%error, "cannot finish the membership change yet");
         }
         return;
     }
@@ -51,7 +51,7 @@ async fn look(hands: &Hands, view: &View, near: &BTreeSet<NodeId>) {
     let strangers: BTreeSet<NodeId> = strangers.map(|member| member.node).collect();
     if catalog.has(Feature::Members) && !strangers.is_empty() {
         if let Err(error) = hands.group.drop_learners(&strangers).await {
-            warn!(%error, "members that were given up could not be taken out yet");
+            warn!(%error, "cannot remove abandoned learners yet");
         }
         return;
     }
@@ -68,7 +68,7 @@ async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned):
         let result = match view.members.iter().find(|member| member.node == *node) {
             None => {
                 let added = hands.group.add_learner(*node, &known.peer_address).await;
-                added.map(|()| "a node joins as a learner")
+                added.map(|()| "added a node as a learner")
             }
             Some(member) if member.voter => continue,
             Some(_) => {
@@ -80,12 +80,12 @@ async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned):
                     return;
                 }
                 let promoted = hands.group.promote(*node).await;
-                promoted.map(|()| "a node has caught up and votes")
+                promoted.map(|()| "promoted a caught-up learner to voter")
             }
         };
         match result {
             Ok(what) => info!(%node, name = known.name, what),
-            Err(error) => warn!(%node, %error, "a node could not be taken in yet"),
+            Err(error) => warn!(%node, %error, "cannot add or promote the node yet"),
         }
         // The membership may have changed, so reread it before handling the next node.
         return;
@@ -106,7 +106,7 @@ async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) 
         // A node that becomes a voter before it has the data may not even be a learner yet.
         let address = catalog.cluster.nodes.get(node).map(|known| known.peer_address.as_str());
         if let Err(error) = hands.group.add_learner(*node, address.unwrap_or_default()).await {
-            warn!(%node, %error, "a node could not be taken in yet");
+            warn!(%node, %error, "cannot add the node as a learner yet");
         }
         return;
     }
@@ -149,7 +149,7 @@ async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) 
         () => hands.group.set_voters(voters).await,
     };
     match changed {
-        Ok(()) => info!(?voters, "the members have changed"),
-        Err(error) => warn!(%error, "the members could not be changed yet"),
+        Ok(()) => info!(?voters, "membership changed"),
+        Err(error) => warn!(%error, "cannot change the membership yet"),
     }
 }

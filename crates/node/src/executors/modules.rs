@@ -115,7 +115,11 @@ fn forget(hands: &Hands, found: &mut Found) {
     for key in is_idle(held.machine.catalog(), found) {
         let (code, application, number, ..) = &key;
         hands.registry.forget(code);
-        info!(application, version = number, "let go: nothing calls it any more");
+        info!(
+            application,
+            version = number,
+            "unloaded a version that is no longer used"
+        );
         found.remove(&key);
     }
 }
@@ -123,8 +127,10 @@ fn forget(hands: &Hands, found: &mut Found) {
 fn tell(version: &ApplicationVersion, readiness: &Readiness) {
     let (application, number) = (&version.manifest.application, version.manifest.version);
     match readiness {
-        Readiness::Ready { .. } => info!(application, version = %number, "ready to run"),
-        Readiness::Failed { reason } => warn!(application, version = %number, reason, "cannot run"),
+        Readiness::Ready { .. } => info!(application, version = %number, "version is ready"),
+        Readiness::Failed { reason } => {
+            warn!(application, version = %number, reason, "version cannot run on this node")
+        }
     }
 }
 
@@ -173,7 +179,7 @@ fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &
     for (what, compiled) in transform::compile(runs_them, registry, contract) {
         compiled.map_err(|error| match error {
             Miscast::Failed(why) => format!("{what} cannot be compiled: {why}"),
-            Miscast::Stop(stop) => format!("{what} could not be tried: {}", stop.reason()),
+            Miscast::Stop(stop) => format!("{what} could not be checked: {}", stop.reason()),
         })?;
     }
     Ok(())
@@ -207,6 +213,6 @@ async fn send_report(hands: &Hands, change: ChangeId, readiness: Readiness) {
         readiness,
     });
     if let Err(error) = hands.leader.propose(&*hands.cluster, body).await {
-        warn!(%change, %error, "could not report; trying again");
+        warn!(%change, %error, "cannot report readiness; retrying");
     }
 }

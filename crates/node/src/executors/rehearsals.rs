@@ -30,7 +30,7 @@ async fn say(hands: &Hands, unsaid: &mut Vec<Rehearsed>) {
             .propose(&*hands.cluster, Body::Rehearsed(said.clone()))
             .await
         {
-            debug!(%error, "what was rehearsed could not be reported; trying again");
+            debug!(%error, "cannot report rehearsal results; retrying");
             return;
         }
     }

@@ -44,7 +44,7 @@ pub async fn run(hands: Hands) {
             readiness,
         };
         if let Err(error) = hands.leader.propose(&*hands.cluster, Body::NodeReady(report)).await {
-            warn!(%error, "whether this node could do with a change of how connections are secured was not said yet");
+            warn!(%error, "cannot report readiness for the TLS change yet");
         }
     }
 }

@@ -21,7 +21,7 @@ pub async fn run(hands: Hands) {
                     application = upgrade.application,
                     version = %upgrade.to,
                     stage = ?change.stage,
-                    "a change has come to a stage"
+                    "change entered a new stage"
                 );
             }
         }

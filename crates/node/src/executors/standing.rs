@@ -32,7 +32,7 @@ pub async fn run(hands: Hands, own: MemberNotes) {
         };
         let note = NoteMember { node: hands.node, what };
         if let Err(error) = hands.leader.propose(&*hands.cluster, Body::NoteMember(note)).await {
-            warn!(%error, "what this node says of itself could not be noted yet");
+            warn!(%error, "cannot publish this node's attributes yet");
         }
         let noted = hands
             .published

@@ -61,10 +61,11 @@ fn tell(hands: &Hands, twins: BTreeMap<NodeId, BTreeSet<String>>) {
     for (node, places) in &twins {
         if !before.contains_key(node) {
             let places = places.iter().map(String::as_str).collect::<Vec<_>>().join(" and ");
-            error!(%node, places, "two processes run as one member: its data directory was copied; stop the copy at once");
+            error!(%node, places, "two processes are running as the same member because its data directory was copied; stop the copy \
+                 immediately");
         }
     }
     for node in before.keys().filter(|node| !twins.contains_key(node)) {
-        info!(%node, "one process runs as this member again");
+        info!(%node, "only one process is running as this member now");
     }
 }

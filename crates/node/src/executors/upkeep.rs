@@ -54,7 +54,7 @@ pub async fn make_snapshots(hands: Hands) {
             }
             Err(error) if error == STOPPING && hands.published.stop.is_closed() => return,
             // The next iteration retries. The cause was already reported where it was detected.
-            Err(error) => warn!(error, "no snapshot could be made, and the log is kept"),
+            Err(error) => warn!(error, "cannot create a snapshot; the log is not purged"),
         }
     }
 }
@@ -103,10 +103,10 @@ pub async fn scan(hands: Hands) {
     loop {
         match hands.upkeep.scan().await {
             Ok(scanned) => {
-                info!(index = %scanned.index, rows = scanned.rows, "scanned everything on disk: all is well")
+                info!(index = %scanned.index, rows = scanned.rows, "integrity check of the data on disk passed")
             }
             Err(Trouble::Failed(reason)) if reason == STOPPING && hands.published.stop.is_closed() => return,
-            Err(error) => warn!(%error, "the scan of what lies on disk did not end well"),
+            Err(error) => warn!(%error, "integrity check of the data on disk failed"),
         }
         let scanned = hands.environment.clock.now();
         // Reread the interval each time, because the setting may change.
@@ -155,10 +155,10 @@ pub async fn keep_notes(hands: Hands) {
         {
             match condition.note(|notes| notes.votes_from = None) {
                 Ok(()) => {
-                    info!(%from, "this node holds again what it had promised to keep: it votes");
+                    info!(%from, "this node has recovered all entries that it had acknowledged, and votes again");
                     hands.group.let_campaign();
                 }
-                Err(error) => warn!(error, "the notes could not be written"),
+                Err(error) => warn!(error, "cannot write the node's local metadata"),
             }
         }
         if !hands.news(&mut seen).await {

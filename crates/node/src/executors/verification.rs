@@ -21,14 +21,14 @@ pub async fn run(hands: Hands) {
             None => match verify(&hands, &catalog, id).await {
                 Ok(rows) => rows,
                 Err(Stop::Fault(reason)) => {
-                    warn!(change = %id, reason, "this program failed on the stored rows");
-                    let why = format!("its stored rows could not be looked at on this node: {reason}");
+                    warn!(change = %id, reason, "internal error while verifying the stored rows");
+                    let why = format!("the stored rows could not be verified on this node: {reason}");
                     hands.published.found_unfit(id, &why);
                     continue;
                 }
                 Err(stop) => {
                     let error = stop.reason();
-                    warn!(change = %id, error, "the stored rows could not be looked at; trying again");
+                    warn!(change = %id, error, "cannot verify the stored rows; retrying");
                     hands.environment.sleep(VERIFICATION_RETRY).await;
                     continue;
                 }
@@ -42,7 +42,7 @@ pub async fn run(hands: Hands) {
             rows: said,
         });
         if let Err(error) = hands.leader.propose(&*hands.cluster, body).await {
-            debug!(change = %id, %error, "what was found of the rows could not be reported; trying again");
+            debug!(change = %id, %error, "cannot report the verification result; retrying");
         }
         found = Some((id, rows));
     }

@@ -30,7 +30,10 @@ pub async fn run(hands: Hands) {
             .iter()
             .any(|one| one.index == fence.index)
         {
-            warn!("there is no way back: entries were lost here before the other cluster was heard to serve");
+            warn!(
+                "the takeover cannot be reverted: this cluster lost entries before it learned that the successor is \
+                 serving"
+            );
             done = Some(*index);
             continue;
         }
@@ -38,10 +41,7 @@ pub async fn run(hands: Hands) {
             Ok(()) => done = Some(*index),
             Err(why) => {
                 if why != told {
-                    info!(
-                        why,
-                        "what the other cluster writes does not come back yet; trying again"
-                    );
+                    info!(why, "cannot start replicating from the successor cluster yet; retrying");
                 }
                 told = why;
                 hands.environment.sleep(TAKEOVER_PAUSE).await;
@@ -82,7 +82,7 @@ impl Switch {
         require_current(list.index, current)?;
         let takeover = list.takeovers.into_iter().find(|one| one.id == change.0);
         let Some((opened, takeover)) = takeover.and_then(|one| Some((one.switch_index?, one))) else {
-            return Err("it has not opened yet".to_owned());
+            return Err("the successor has not started serving yet".to_owned());
         };
         if takeover.stage != Stage::Switched {
             return Ok(None);
@@ -137,8 +137,10 @@ async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, I
             continue;
         }
         match hands.cluster.propose(Body::PlanMigration(plan)).await {
-            Ok(Decision::Refused { reason, .. }) => warn!(reason, "there is no way back for {}", one.application),
-            Ok(_) => info!("{} comes back as it changes in the other cluster", one.application),
+            Ok(Decision::Refused { reason, .. }) => {
+                warn!(reason, "cannot set up reverse replication for {}", one.application)
+            }
+            Ok(_) => info!("replicating {} back from the successor cluster", one.application),
             Err(error) => return Err(error.to_string()),
         }
     }

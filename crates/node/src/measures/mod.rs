@@ -196,7 +196,7 @@ impl Measures {
                 What::Blank | What::Members(_) => 0,
             };
             let took_ms = took.as_millis();
-            warn!(node = %self.node, %index, kind, took_ms, "an entry was slow to apply: all behind it waited");
+            warn!(node = %self.node, %index, kind, took_ms, "an entry was slow to apply and delayed all later entries");
         }
         self.entries.note(index, Stage::ApplyBegun, begun);
         self.entries.note(index, Stage::Applied, now);
@@ -233,7 +233,7 @@ impl Measures {
 
     /// Logs that the applier has resumed.
     pub fn applying_again(&self, applied: Index) {
-        info!(node = %self.node, index = %applied, "applying again");
+        info!(node = %self.node, index = %applied, "resumed applying entries");
     }
 
     /// Times the writing of a checkpoint.
@@ -246,7 +246,7 @@ impl Measures {
                 self.apply.checkpoint.time(took);
                 if took >= CHECKPOINT_SLOW {
                     let took_ms = took.as_millis();
-                    warn!(node = %self.node, took_ms, "a checkpoint was slow to write: the disk is busy, or slow");
+                    warn!(node = %self.node, took_ms, "a checkpoint was slow to write: the disk is busy or slow");
                 }
             }
             Err(reason) => {
@@ -270,7 +270,7 @@ impl Measures {
             SubmitError::Overloaded(reason) => {
                 refused.overloaded.increment();
                 if let Some(also) = refused.overload.happened(self.clock.now()) {
-                    warn!(node = %self.node, reason, also_since_the_last_line = also, "requests are refused: too much waits");
+                    warn!(node = %self.node, reason, also_since_the_last_line = also, "rejecting requests because the queue is full");
                 }
             }
         }

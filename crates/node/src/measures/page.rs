@@ -59,7 +59,7 @@ impl Observed {
         .is(backlog.due);
         page.gauge(
             "seachange_timer_lag_seconds",
-            "Time since the oldest of them became due.",
+            "Time since the oldest pending timer or row expiry became due.",
         )
         .is(backlog.lag_ms as f64 / 1000.0);
     }
@@ -67,29 +67,32 @@ impl Observed {
     fn upkeep_part(&self, page: &mut Page) {
         page.gauge(
             "seachange_members_running_twice",
-            "Members as which more than one process runs.",
+            "Members whose id is used by more than one process.",
         )
         .is(self.handle.published.twins().len());
         let (keeper, counts) = (self.handle.upkeep.keeper(), self.handle.upkeep.counts());
         let newest = keeper.newest().map_or(0, |header| header.index.0);
         page.gauge(
             "seachange_snapshot_index",
-            "As of which index the newest snapshot is; 0 without one.",
+            "Index of the newest snapshot, or 0 if there is none.",
         )
         .is(newest);
-        page.counter("seachange_snapshots_made_total", "Snapshots that this node made.")
+        page.counter("seachange_snapshots_made_total", "Snapshots created by this node.")
             .is(counts.snapshots.get());
         page.gauge(
             "seachange_replicas_differ",
-            "Members that did not hold what the others held when digests were last compared.",
+            "Members whose digest differed from the others at the last comparison.",
         )
         .is(self.handle.published.facts().differing().len());
         page.gauge(
             "seachange_disk_short",
-            "1 where the disk has less room than the reserve: a leader takes no commands then.",
+            "1 if free disk space is below the reserve, in which case a leader rejects commands.",
         )
         .is(self.handle.room.is_short());
-        let mut scans = page.counter("seachange_scans_total", "Scans of everything on this node's disk.");
+        let mut scans = page.counter(
+            "seachange_scans_total",
+            "Integrity checks of all data on this node's disk.",
+        );
         for (result, count) in [("ok", &counts.scans), ("failed", &counts.scans_failed)] {
             scans.of(&[("result", result)], count.get());
         }
@@ -97,42 +100,51 @@ impl Observed {
 
     fn log_part(&self, page: &mut Page) {
         let measures = self.log.measures();
-        page.histogram("seachange_log_write_seconds", "One write of a round of the log.")
-            .shows(&[], &measures.write);
-        page.histogram("seachange_log_fsync_seconds", "One fdatasync of a round of the log.")
-            .shows(&[], &measures.sync);
+        page.histogram(
+            "seachange_log_write_seconds",
+            "Time to write one round of entries to the log.",
+        )
+        .shows(&[], &measures.write);
+        page.histogram(
+            "seachange_log_fsync_seconds",
+            "Time to fdatasync one round of entries in the log.",
+        )
+        .shows(&[], &measures.sync);
         page.histogram("seachange_log_round_records", "Entries made durable by one fdatasync.")
             .shows(&[], &measures.round_records);
         page.counter("seachange_log_written_bytes_total", "Bytes written to the log.")
             .is(measures.bytes.get());
-        page.gauge("seachange_log_segments", "Files of the log.")
+        page.gauge("seachange_log_segments", "Number of log segment files.")
             .is(self.log.segment_count());
-        page.gauge("seachange_log_first_index", "First index that the log holds.")
+        page.gauge("seachange_log_first_index", "First index in the log.")
             .is(self.log.first().0);
         let last = self.log.last().map_or(0, |(index, _)| index.0);
         page.gauge("seachange_log_last_index", "Last index in the log.")
             .is(last);
         let flushed = self.log.flushed().unwrap_or_default();
-        page.gauge("seachange_log_flushed_index", "Last index that is durable here.")
-            .is(flushed.0);
+        page.gauge(
+            "seachange_log_flushed_index",
+            "Last index that is durable on this node.",
+        )
+        .is(flushed.0);
     }
 
     fn raft_part(&self, page: &mut Page) {
         let view = self.handle.group.view();
         let raft = &self.measures.raft;
         page.gauge("seachange_raft_term", "The current term.").is(view.term.0);
-        page.gauge("seachange_raft_is_leader", "1 where this node leads.")
+        page.gauge("seachange_raft_is_leader", "1 if this node is the leader.")
             .is(view.role == Role::Leader);
-        page.gauge("seachange_raft_has_leader", "1 where a leader is known.")
+        page.gauge("seachange_raft_has_leader", "1 if a leader is known.")
             .is(view.leader.is_some());
         page.counter(
             "seachange_raft_leader_changes_total",
-            "Leaders that this node saw come.",
+            "Leader changes seen by this node.",
         )
         .is(raft.leader_changes.get());
         page.gauge("seachange_raft_committed_index", "Last index known to be committed.")
             .is(view.committed.0);
-        let mut votes = page.counter("seachange_raft_votes_total", "Votes that others asked of this node.");
+        let mut votes = page.counter("seachange_raft_votes_total", "Vote requests received by this node.");
         for (kind, counts) in [("vote", &raft.votes), ("pre_vote", &raft.pre_votes)] {
             for (granted, count) in ["false", "true"].into_iter().zip(counts) {
                 votes.of(&[("kind", kind), ("granted", granted)], count.get());
@@ -149,26 +161,26 @@ impl Observed {
         let status = machine::Overview::status(&*self.handle);
         let mut matched = page.gauge(
             "seachange_peer_matched_index",
-            "Last index known to be in a peer's log; only the leader knows.",
+            "Last index known to be in a peer's log. Reported only by the leader.",
         );
         for (peer, index) in matched_of(&status.members, status.node) {
             matched.of(&[("peer", &peer)], index.0);
         }
         let mut lag = page.gauge(
             "seachange_peer_lag_entries",
-            "Entries that a peer's log lacks of the leader's; only the leader knows.",
+            "Entries by which a peer's log lags behind the leader's. Reported only by the leader.",
         );
         for (peer, index) in matched_of(&status.members, status.node) {
             lag.of(&[("peer", &peer)], status.last.0.saturating_sub(index.0));
         }
         page.gauge(
             "seachange_clock_off_seconds",
-            "Between this node's clock and what most voters' clocks show.",
+            "Absolute difference between this node's clock and the majority of the voters' clocks.",
         )
         .is(self.measures.clock_off_ms.get() as f64 / 1000.0);
         page.gauge(
             "seachange_log_time_ahead_seconds",
-            "Between log time and what most voters' clocks show, where log time is ahead.",
+            "Time by which log time is ahead of the majority of the voters' clocks.",
         )
         .is(self.measures.log_ahead_ms.get() as f64 / 1000.0);
         let peers = self.measures.peers.all();
@@ -178,28 +190,25 @@ impl Observed {
             .collect();
         let mut append = page.histogram(
             "seachange_peer_append_seconds",
-            "From sending entries to a peer until they are durable there.",
+            "Time from sending entries to a peer until the peer has synced them.",
         );
         peers
             .iter()
             .for_each(|(peer, measures)| append.shows(&[("peer", peer)], &measures.append));
         let mut heartbeat = page.histogram(
             "seachange_peer_heartbeat_seconds",
-            "A heartbeat to a peer and its answer, which waits for no disk.",
+            "Round-trip time of a heartbeat to a peer, which involves no disk I/O.",
         );
         peers
             .iter()
             .for_each(|(peer, measures)| heartbeat.shows(&[("peer", peer)], &measures.heartbeat));
-        let mut reached = page.gauge(
-            "seachange_peer_reached",
-            "1 where a peer answered when it was last talked to.",
-        );
+        let mut reached = page.gauge("seachange_peer_reached", "1 if the peer is responding to requests.");
         peers
             .iter()
             .for_each(|(peer, measures)| reached.of(&[("peer", peer)], measures.is_reached()));
         let mut failures = page.counter(
             "seachange_peer_failures_total",
-            "Connections to a peer that broke or were not made, and answers that did not come.",
+            "Failed connection attempts, broken connections and request timeouts for a peer.",
         );
         peers
             .iter()
@@ -210,17 +219,20 @@ impl Observed {
         let (requests, bytes) = self.handle.admission.waiting();
         page.gauge(
             "seachange_requests_waiting",
-            "Requests that wait for their turn or their reply.",
+            "Requests that are queued or awaiting a reply.",
         )
         .is(requests);
-        page.gauge("seachange_requests_waiting_bytes", "Bytes of those.")
-            .is(bytes);
+        page.gauge(
+            "seachange_requests_waiting_bytes",
+            "Size in bytes of the requests that are queued or awaiting a reply.",
+        )
+        .is(bytes);
         let driver = &self.measures.driver;
-        page.histogram("seachange_entry_commands", "Commands packed into one entry.")
+        page.histogram("seachange_entry_commands", "Commands batched into one entry.")
             .shows(&[], &driver.entry_commands);
         page.gauge(
             "seachange_entries_in_flight",
-            "Entries proposed here and not yet applied.",
+            "Entries proposed by this node and not yet applied.",
         )
         .is(driver.in_flight.get());
         let refused = &self.measures.refused;
@@ -234,19 +246,19 @@ impl Observed {
         ];
         let mut refusals = page.counter(
             "seachange_refusals_total",
-            "Requests that this node did not take, or could not answer, by reason.",
+            "Requests that this node rejected or could not complete, by reason.",
         );
         reasons
             .iter()
             .for_each(|(reason, count)| refusals.of(&[("reason", reason)], count.get()));
         page.histogram(
             "seachange_module_compile_seconds",
-            "Making a version ready to run, most of it compiling.",
+            "Time to prepare an application version, which is mostly compilation.",
         )
         .shows(&[], &self.measures.compile);
         page.counter(
             "seachange_module_failures_total",
-            "Versions that could not be made ready to run.",
+            "Failed attempts to prepare an application version.",
         )
         .is(self.measures.compile_failures.get());
     }
@@ -259,28 +271,32 @@ impl Observed {
             .is(facts.applied.0);
         page.gauge("seachange_apply_lag_entries", "Entries committed and not yet applied.")
             .is(committed.0.saturating_sub(facts.applied.0));
-        page.histogram("seachange_apply_entry_seconds", "Applying one entry.")
+        page.histogram("seachange_apply_entry_seconds", "Time to apply one entry.")
             .shows(&[], &apply.entry);
         page.histogram(
             "seachange_apply_command_seconds",
-            "Applying one command: its part of its entry.",
+            "Time to apply one command, averaged over its entry.",
         )
         .shows(&[], &apply.command);
         page.histogram(
             "seachange_apply_batch_entries",
-            "Entries applied under one hold of the state.",
+            "Entries applied per acquisition of the state lock.",
         )
         .shows(&[], &apply.batch);
         let (entries, bytes) = self.queue.waiting();
         page.gauge(
             "seachange_apply_queue_entries",
-            "Committed entries that wait for the applier in memory.",
+            "Committed entries that are queued in memory to be applied.",
         )
         .is(entries);
-        page.gauge("seachange_apply_queue_bytes", "Bytes of those.").is(bytes);
-        page.gauge("seachange_parked", "1 where this node is parked.")
+        page.gauge(
+            "seachange_apply_queue_bytes",
+            "Size in bytes of the committed entries that are queued in memory.",
+        )
+        .is(bytes);
+        page.gauge("seachange_parked", "1 if this node is parked.")
             .is(facts.parked.is_some());
-        page.counter("seachange_parks_total", "How often it parked.")
+        page.counter("seachange_parks_total", "Number of times that this node has parked.")
             .is(apply.parks.get());
         let failed = apply.failed.iter().map(Counter::get).sum();
         let outcomes = [
@@ -300,14 +316,14 @@ impl Observed {
         for (code, count) in FAILURES.iter().zip(&apply.failed) {
             failures.of(&[("code", code.name())], count.get());
         }
-        page.counter("seachange_apply_fuel_total", "Fuel that commands spent.")
+        page.counter("seachange_apply_fuel_total", "Fuel consumed by commands.")
             .is(apply.fuel.get());
         page.gauge(
             "seachange_checkpoint_dirty_bytes",
             "Bytes of rows that the next checkpoint will write.",
         )
         .is(apply.dirty_bytes.get());
-        page.histogram("seachange_checkpoint_seconds", "Writing a checkpoint.")
+        page.histogram("seachange_checkpoint_seconds", "Time to write a checkpoint.")
             .shows(&[], &apply.checkpoint);
         page.counter(
             "seachange_checkpoint_failures_total",
@@ -325,20 +341,20 @@ impl Observed {
         let cache = state.map(|(state, _)| state.cache_hits_and_misses());
         let mut hits = page.counter(
             "seachange_state_cache_hits_total",
-            "Reads of a row that the row cache answered.",
+            "Row reads that were served from the row cache.",
         );
         cache.iter().for_each(|(count, _)| hits.is(*count));
         let mut misses = page.counter(
             "seachange_state_cache_misses_total",
-            "Reads of a row that it could not answer.",
+            "Row reads that missed the row cache.",
         );
         cache.iter().for_each(|(_, count)| misses.is(*count));
         let mut rows = page.gauge(
             "seachange_state_rows",
-            "Rows in the store as of the last checkpoint, about.",
+            "Approximate number of rows in the store as of the last checkpoint.",
         );
         state.iter().for_each(|(state, _)| rows.is(state.rows_about()));
-        let mut sessions = page.gauge("seachange_sessions", "Sessions of clients that are open.");
+        let mut sessions = page.gauge("seachange_sessions", "Open client sessions.");
         state
             .iter()
             .for_each(|(_, machine)| sessions.is(machine.sessions_open()));
@@ -347,10 +363,7 @@ impl Observed {
         let streams = &self.handle.streams;
         page.counter("seachange_stream_written_bytes_total", "Bytes written to streams.")
             .is(streams.bytes_written());
-        let mut ends = page.gauge(
-            "seachange_stream_end",
-            "The offset that a stream's next event will have.",
-        );
+        let mut ends = page.gauge("seachange_stream_end", "Offset of a stream's next event.");
         streams
             .ends()
             .iter()

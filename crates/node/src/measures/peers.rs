@@ -69,7 +69,7 @@ impl PeerMeasures {
     pub fn reached(&self, now: Moment) {
         self.heard_ms.store(milliseconds(now), Ordering::Relaxed);
         if self.lost.load(Ordering::Relaxed) && self.lost.swap(false, Ordering::AcqRel) {
-            info!(peer = %self.peer, "a peer answers again");
+            info!(peer = %self.peer, "peer is responding again");
         }
     }
 
@@ -79,7 +79,7 @@ impl PeerMeasures {
         let silent_ms = milliseconds(now).saturating_sub(self.heard_ms.load(Ordering::Relaxed));
         let is_lost = u128::from(silent_ms) >= PEER_SILENT.as_millis();
         if is_lost && !self.lost.swap(true, Ordering::AcqRel) {
-            warn!(peer = %self.peer, silent_ms, %reason, "a peer does not answer");
+            warn!(peer = %self.peer, silent_ms, %reason, "peer is not responding");
         }
     }
 

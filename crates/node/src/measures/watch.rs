@@ -76,20 +76,20 @@ impl GroupWatch {
         }
         for news in self.seen.news(&now, node) {
             match news {
-                News::Campaign(term) => info!(%node, %term, "seeking votes"),
+                News::Campaign(term) => info!(%node, %term, "starting an election"),
                 News::Leads(term) => {
                     self.measures.raft.leader_changes.increment();
-                    info!(%node, %term, index = %view.last, "this node leads");
+                    info!(%node, %term, index = %view.last, "this node is the leader");
                 }
                 News::Leader(leader, term) => {
                     self.measures.raft.leader_changes.increment();
-                    info!(%node, %term, %leader, "another node leads");
+                    info!(%node, %term, %leader, "another node is the leader");
                 }
                 News::NoLeader(term) => warn!(%node, %term, "no leader is known"),
                 News::Members => {
                     let list = |nodes: &BTreeSet<NodeId>| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
                     let (voters, learners) = (list(&now.voters).join(" "), list(&now.learners).join(" "));
-                    info!(%node, voters, learners, "the members have changed");
+                    info!(%node, voters, learners, "membership changed");
                 }
             }
         }

@@ -30,13 +30,13 @@ pub enum Error {
     #[error("the peer cannot be reached: {0}")]
     Unreachable(io::Error),
     /// The request was sent, but the response was lost. The request may have been executed.
-    #[error("the connection to the peer was lost before its answer came")]
+    #[error("the connection to the peer was lost before it responded")]
     Lost,
     /// The call timed out. The request may have been executed.
-    #[error("the peer did not answer within {} ms", .0.as_millis())]
+    #[error("the peer did not respond within {} ms", .0.as_millis())]
     Slow(Duration),
     /// The peer rejected the request without executing it.
-    #[error("the peer answered: {0}")]
+    #[error("the peer returned an error: {0}")]
     Failed(String),
 }
 

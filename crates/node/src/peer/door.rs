@@ -18,7 +18,7 @@ use super::server::{read_hello, refuse};
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT};
 
 /// The rejection message that callers receive.
-const REFUSAL: &str = "this node is starting and serves nobody yet: call it again, or call another one";
+const REFUSAL: &str = "this node is starting and does not accept requests yet: retry, or use another node";
 /// Delay after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

@@ -237,7 +237,8 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
     stream.read_exact(&mut head[1..]).await?;
     if head.starts_with(b"HTTP") {
         return Err(invalid(
-            "an answer in HTTP: a proxy or another server is at that address, not a node's peer port (--peer)"
+            "received an HTTP response: the address belongs to a proxy or another server, not to a node's peer \
+                 port (--peer)"
                 .to_owned(),
         ));
     }
@@ -255,17 +256,12 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
         return Err(invalid("a frame's checksum does not match".to_owned()));
     }
     let Some(kind) = Kind::of(head[8]) else {
-        return Err(invalid(format!(
-            "a frame of kind {}, which this binary does not know",
-            head[8]
-        )));
+        return Err(invalid(format!("received a frame of unknown kind {}", head[8])));
     };
     let id = u64::from_le_bytes(id);
     let group = GroupId::at_place((id >> ID_BITS) as u16);
     if group != GroupId::FIRST {
-        return Err(invalid(format!(
-            "a frame for group {group}, of which this node has none"
-        )));
+        return Err(invalid(format!("received a frame for unknown group {group}")));
     }
     Ok(Some(Frame { kind, id, body }))
 }
@@ -318,7 +314,7 @@ pub async fn greet(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<We
     .await?;
     let answer = read(stream)
         .await?
-        .ok_or_else(|| invalid("the peer closed the connection at the hello".into()))?;
+        .ok_or_else(|| invalid("the peer closed the connection during the handshake".into()))?;
     if answer.kind == Kind::Dismissal {
         let why = String::from_utf8_lossy(&answer.body).into_owned();
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(why)));
@@ -327,7 +323,9 @@ pub async fn greet(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<We
         return Err(invalid(String::from_utf8_lossy(&answer.body).into_owned()));
     }
     if answer.kind != Kind::Welcome {
-        return Err(invalid("the peer did not answer the hello".into()));
+        return Err(invalid(
+            "the peer sent an unexpected response during the handshake".into(),
+        ));
     }
     let welcome = Welcome::decode(&mut Reader::new(&answer.body)).map_err(|error| invalid(error.to_string()))?;
     Ok(welcome)

@@ -115,8 +115,8 @@ impl Peers {
         (!is_its).then(|| {
             let names = names.join(", ");
             format!(
-                "{name:?} calls from {address:?} with a certificate for {names}: give each node one of its own, for its name and host \
-                 (seachange cert create-node)"
+                "{name:?} connected from {address:?} with a certificate for {names}: give each node a separate \
+                     certificate for its name and host (seachange cert create-node)"
             )
         })
     }
@@ -274,7 +274,7 @@ impl Peers {
         if welcome.node != node {
             // If all members restarted at new addresses, another member may now have this address.
             self.found(welcome.node, &address);
-            let text = format!("{address} answers as node {}, not as node {node}", welcome.node);
+            let text = format!("{address} belongs to node {}, not node {node}", welcome.node);
             return Err(io::Error::other(text));
         }
         Ok(stream)
@@ -290,10 +290,10 @@ pub async fn connect(
     let slow = |what: &str| io::Error::new(io::ErrorKind::TimedOut, format!("{address} did not {what} in time"));
     let mut stream = timeout(environment, PEER_CONNECT_TIMEOUT, environment.network.connect(address))
         .await
-        .map_err(|_| slow("take the connection"))??;
+        .map_err(|_| slow("accept the connection"))??;
     let welcome = timeout(environment, PEER_HELLO_TIMEOUT, frames::greet(&mut stream, hello))
         .await
-        .map_err(|_| slow("answer the hello"))??;
+        .map_err(|_| slow("complete the handshake"))??;
     Ok((stream, welcome))
 }
 

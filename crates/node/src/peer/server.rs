@@ -23,7 +23,7 @@ use crate::raft::PeerService;
 /// Minimum interval between log messages about failed connections, which any host can cause.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 /// The message for a caller whose certificate is rejected. The details are only logged.
-const NOT_ITS_CERTIFICATE: &str = "this node does not take the caller's certificate: its log says why";
+const NOT_ITS_CERTIFICATE: &str = "this node rejected the caller's certificate: see this node's log for the reason";
 
 /// A caller that has completed the handshake.
 struct Greeted {
@@ -104,9 +104,9 @@ impl Server {
 
     async fn connection(&self, stream: Box<dyn Stream>, ungreeted: Option<HostPermit>) -> io::Result<()> {
         let ungreeted =
-            ungreeted.ok_or_else(|| invalid("its host has too many connections that have not said hello"))?;
+            ungreeted.ok_or_else(|| invalid("the host has too many connections with incomplete handshakes"))?;
         let greeted = timeout(self.peers.environment(), PEER_HELLO_TIMEOUT, self.greet(stream)).await;
-        let (stream, greeted) = greeted.map_err(|_| invalid("no hello came in time"))??;
+        let (stream, greeted) = greeted.map_err(|_| invalid("the handshake timed out"))??;
         drop(ungreeted);
         let hello = &greeted.hello;
         debug!(node = %hello.node, "a peer is connected");
@@ -162,8 +162,8 @@ impl Server {
     fn refusal(&self, hello: &Hello) -> Option<(Kind, String)> {
         if hello.version_min > VERSION_MAX || hello.version_max < VERSION_MIN {
             let refusal = format!(
-                "this node speaks versions {VERSION_MIN} to {VERSION_MAX} of the peer protocol, the caller {} to {}: \
-                 run binaries that have one in common",
+                "this node supports versions {VERSION_MIN} to {VERSION_MAX} of the peer protocol, but the caller \
+                     supports {} to {}: run binaries that have a version in common",
                 hello.version_min, hello.version_max
             );
             return Some((Kind::Refusal, refusal));
@@ -182,7 +182,7 @@ impl Server {
         let stranger = hello.cluster != ClusterId(0) && hello.cluster != self.peers.cluster();
         stranger.then(|| {
             let refusal = format!(
-                "this node belongs to cluster {:x}, the caller to cluster {:x}",
+                "this node belongs to cluster {:x}, but the caller belongs to cluster {:x}",
                 self.peers.cluster().0,
                 hello.cluster.0
             );
@@ -275,7 +275,7 @@ impl Server {
             | Kind::Dismissal
             | Kind::AppendStream
             | Kind::Answer
-            | Kind::Failed => Err("a frame of this kind cannot stand here".to_owned()),
+            | Kind::Failed => Err("a frame of this kind is not a valid request".to_owned()),
         };
         match answered {
             Ok(body) => Frame {
@@ -301,14 +301,14 @@ pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
     stream.read_exact(&mut magic).await?;
     if &magic != MAGIC {
         return Err(invalid(
-            "what came is not the peer protocol: is a client using the peer port?",
+            "received data that is not the peer protocol: is a client using the peer port?",
         ));
     }
     match frames::read(stream).await? {
         Some(frame) if frame.kind == Kind::Hello => {
             Hello::from_bytes(&frame.body).map_err(|error| invalid(&error.to_string()))
         }
-        Some(_) | None => Err(invalid("the first frame is no hello")),
+        Some(_) | None => Err(invalid("the first frame is not a hello")),
     }
 }
 

@@ -44,7 +44,7 @@ pub fn is_machines(record: &Record) -> bool {
 pub fn from_record(record: Record) -> Result<Entry, Error> {
     let invalid = |what| Error::Invalid { at: 0, what };
     if record.group != GroupId::FIRST {
-        return Err(invalid("a record is of a group that this node does not have"));
+        return Err(invalid("the record belongs to an unknown Raft group"));
     }
     let log_id = to_log_id(record.index, record.term).ok_or(invalid("a record has index 0"))?;
     let payload = match record.kind {
@@ -78,7 +78,7 @@ fn decode_membership(bytes: &[u8]) -> Result<Membership, Error> {
     let nodes: BTreeMap<u64, BasicNode> = nodes.into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect();
     Membership::new(configs, nodes).map_err(|_| Error::Invalid {
         at: 0,
-        what: "a membership contradicts itself",
+        what: "the membership is inconsistent",
     })
 }
 
@@ -183,7 +183,7 @@ pub fn decode_append_answer(bytes: &[u8]) -> Result<AppendEntriesResponse<Types>
         2 => AppendEntriesResponse::PartialSuccess(take_log_id(&mut reader)?),
         3 => AppendEntriesResponse::Conflict,
         4 => AppendEntriesResponse::HigherVote(take_vote(&mut reader)?),
-        number => return Err(reader.unknown("answer to append", u64::from(number))),
+        number => return Err(reader.unknown("append response", u64::from(number))),
     };
     reader.end()?;
     Ok(answer)

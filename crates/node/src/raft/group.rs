@@ -65,7 +65,7 @@ pub struct Group {
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     /// This node is not the leader. The operation had no effect.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// The operation may have taken effect, or may still do so.
     #[error("the outcome is unknown: {0}")]
@@ -547,7 +547,7 @@ pub(super) fn stored_membership(record: Record) -> Result<StoredMembership, Stri
     match entry.payload {
         openraft::EntryPayload::Membership(membership) => Ok(StoredMembership::new(Some(entry.log_id), membership)),
         openraft::EntryPayload::Blank | openraft::EntryPayload::Normal(_) => {
-            Err("the members of the checkpoint are not a membership".to_owned())
+            Err("the checkpoint's membership record is not a membership entry".to_owned())
         }
     }
 }

@@ -32,7 +32,7 @@ fn entries() -> Vec<Entry> {
     let payloads = [
         EntryPayload::Blank,
         EntryPayload::Normal(Payload(Bytes::from_static(b"an entry of the machine"))),
-        EntryPayload::Membership(membership.expect("it is one")),
+        EntryPayload::Membership(membership.expect("the membership is valid")),
     ];
     let entry = |(index, payload)| Entry {
         log_id: to_log_id(Index(index), Term(300)).expect("an index"),
@@ -88,7 +88,7 @@ proptest! {
         prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
         if let Ok(request) = decoded {
             let again = Bytes::from(encode_append(request));
-            let twice = decode_append(&again).expect("what was written is read");
+            let twice = decode_append(&again).expect("the encoded value decodes");
             prop_assert_eq!(encode_append(twice), again);
         }
     }
@@ -97,7 +97,7 @@ proptest! {
     fn fuzz_append_response_decoder(bytes in hostile(answers())) {
         if let Ok(answer) = decode_append_answer(&bytes) {
             let again = encode_append_answer(&answer);
-            let twice = decode_append_answer(&again).expect("what was written is read");
+            let twice = decode_append_answer(&again).expect("the encoded value decodes");
             prop_assert_eq!(encode_append_answer(&twice), again);
         }
     }
@@ -129,7 +129,7 @@ proptest! {
         };
         if let Ok(entry) = from_record(record) {
             let again = to_record(entry);
-            let twice = from_record(again.clone()).expect("what was written is read");
+            let twice = from_record(again.clone()).expect("the encoded value decodes");
             prop_assert_eq!(to_record(twice), again);
         }
     }

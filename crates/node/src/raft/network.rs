@@ -354,7 +354,7 @@ mod tests {
                     let answer = AppendEntriesResponse::HigherVote(vote);
                     (Kind::Answer, codec::encode_append_answer(&answer))
                 }
-                other => panic!("nobody asks for {other:?} here"),
+                other => panic!("unexpected request: {other:?}"),
             };
             let frame = Frame {
                 kind,

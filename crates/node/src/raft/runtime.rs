@@ -35,7 +35,7 @@ pub struct TaskLost;
 
 impl fmt::Display for TaskLost {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a task has ended before its time")
+        formatter.write_str("the task ended before it completed")
     }
 }
 
@@ -45,7 +45,7 @@ pub struct Elapsed;
 
 impl fmt::Display for Elapsed {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the time limit has passed")
+        formatter.write_str("the operation timed out")
     }
 }
 
@@ -179,7 +179,7 @@ impl AsyncRuntime for Runtime {
     type Mutex<T: OptionalSend + 'static> = Mutex<T>;
 
     fn new(_threads: usize) -> Self {
-        unreachable!("the environment is there before the Raft crate, which never makes one")
+        unreachable!("openraft never creates a runtime, because the environment already exists")
     }
 
     fn block_on<F, T>(&mut self, _future: F) -> T

@@ -23,7 +23,7 @@ use crate::room::{Purpose, Room};
 /// Maximum number of append requests per stream that are queued for the local log.
 const APPENDS_WAITING: usize = 64;
 /// The error that the leader receives if this node has no disk space for its entries.
-const DISK_FULL: &str = "the disk is full: no entries are taken until there is room";
+const DISK_FULL: &str = "the disk is full: entries are rejected until space is available";
 
 /// The handler for incoming Raft calls.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ impl PeerService {
         match self.condition.votes_from() {
             None => Ok(()),
             Some(from) => Err(format!(
-                "this node was rebuilt and does not vote before its log holds entry {from}"
+                "this node was rebuilt and cannot vote until its log contains entry {from}"
             )),
         }
     }
@@ -206,7 +206,7 @@ async fn take_in(
         if frame.kind != Kind::AppendStream {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "a frame of another kind in an append stream",
+                "received an unexpected kind of frame in an append stream",
             ));
         }
         let request = codec::decode_append(&frame.body)

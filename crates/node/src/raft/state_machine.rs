@@ -102,7 +102,7 @@ impl RaftStateMachine<Types> for StateMachine {
         _snapshot: Arc<Header>,
     ) -> Result<(), io::Error> {
         Err(io::Error::other(
-            "a snapshot is installed before the Raft crate starts, never by it",
+            "snapshots are installed before Raft starts, never by openraft",
         ))
     }
 

@@ -93,5 +93,5 @@ fn gone(table: &str) -> ReadError {
 }
 
 fn read(value: &[u8]) -> Result<RowChange, ReadError> {
-    RowChange::from_bytes(value).map_err(|error| ReadError::Damaged(format!("a change cannot be read: {error}")))
+    RowChange::from_bytes(value).map_err(|error| ReadError::Damaged(format!("cannot decode a row change: {error}")))
 }

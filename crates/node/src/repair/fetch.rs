@@ -66,7 +66,7 @@ impl Source {
         };
         let answered = timeout(&environment, limit, exchange).await;
         let answer = answered
-            .map_err(|_| format!("{} did not answer within {} s", self.address, limit.as_secs()))?
+            .map_err(|_| format!("{} did not respond within {} s", self.address, limit.as_secs()))?
             .map_err(|error| format!("{}: {error}", self.address))?;
         match answer {
             Some(frame) if frame.kind == Kind::Answer => Ok(frame.body),
@@ -117,7 +117,7 @@ impl Source {
         let header = Header::from_bytes(&answer).map_err(|error| format!("{}: {error}", self.address))?;
         if header.index < at_least {
             return Err(format!(
-                "{} has come to entry {} only, and entry {at_least} is needed",
+                "{} has reached only entry {}, but entry {at_least} is needed",
                 self.address, header.index
             ));
         }
@@ -145,7 +145,10 @@ impl Source {
             self.file(&path, header.index, Some((stream, segment.base)), Some(&segment))
                 .await?;
             if !streams::holds(disk, &path, &segment).map_err(|error| error.to_string())? {
-                return Err(format!("{} sent a segment that is not the snapshot's", self.address));
+                return Err(format!(
+                    "{} sent a segment that does not match the snapshot",
+                    self.address
+                ));
             }
         }
         Ok(header)
@@ -190,7 +193,7 @@ fn check_room(disk: &dyn Disk, path: &Path) -> Result<(), String> {
     let directory = path.parent().unwrap_or(path);
     match disk.free_bytes(directory) {
         Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_PIECE_BYTES as u64 => Err(format!(
-            "{}: {free} bytes are free on the disk, too few for a snapshot",
+            "{}: only {free} bytes are free on the disk, which is not enough for a snapshot",
             path.display()
         )),
         // If the query fails, continue. The writes will report a full disk themselves.

@@ -77,15 +77,12 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
     let header = reader.header().clone();
     if header.cluster != site.identity.cluster {
         return Err(format!(
-            "the snapshot is of cluster {:016x}, and this node belongs to cluster {:016x}",
+            "the snapshot belongs to cluster {:016x}, but this node belongs to cluster {:016x}",
             header.cluster.0, site.identity.cluster.0
         ));
     }
     if header.group != GroupId::FIRST {
-        return Err(format!(
-            "the snapshot is of group {}, which this node does not have",
-            header.group
-        ));
+        return Err(format!("the snapshot belongs to unknown group {}", header.group));
     }
     if let LogFate::Keep = fate {
         // Check before changing anything. An older snapshot would leave a gap before entries that this node has
@@ -93,7 +90,7 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
         let purged = purged(site).await?;
         if header.index < purged {
             return Err(format!(
-                "the snapshot is as of entry {}, and the log begins after entry {purged}",
+                "the snapshot is at entry {}, but the log starts after entry {purged}",
                 header.index
             ));
         }

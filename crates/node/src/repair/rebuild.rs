@@ -29,9 +29,9 @@ pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) ->
     peers.remove(&site.identity.node);
     if peers.is_empty() {
         return Err(format!(
-            "this node's data is damaged ({reason}), its own snapshot and log do not suffice to rebuild it, and it knows \
-             no other member: restore a backup into a directory of its own (seachange restore --from DIRECTORY --data \
-             NEW)"
+            "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
+                 and it knows no other member: restore a backup into a new directory (seachange restore --from \
+                 DIRECTORY --data NEW)"
         ));
     }
     let mut told = String::new();
@@ -47,7 +47,7 @@ pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) ->
             Err(why) => why,
         };
         if why != told {
-            warn!(why, "no other member gives a snapshot yet: asking again");
+            warn!(why, "no other member can provide a snapshot yet; retrying");
             told = why;
         }
         site.environment.sleep(REBUILD_RETRY).await;
@@ -76,7 +76,10 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
             // An I/O error does not mean that the files are corrupt.
             (Err(error @ snapshot::Error::Disk { .. }), _) => return Err(error.to_string()),
             (_, Err(error @ streams::Error::Disk { .. })) => return Err(error.to_string()),
-            (Ok(()), Ok(missing)) => warn!(segments = missing.len(), "segments of streams are damaged here"),
+            (Ok(()), Ok(missing)) => warn!(
+                segments = missing.len(),
+                "some of this node's stream segments are damaged"
+            ),
             (Err(error), _) => warn!(%error, "this node's own snapshot cannot be used"),
             (_, Err(error)) => warn!(%error, "this node's own streams cannot be read"),
         }
@@ -178,5 +181,5 @@ async fn front(site: &Site<'_>, hello: &Hello, peers: &BTreeMap<NodeId, String>)
             Err(error) => why.push(error),
         }
     }
-    Err(format!("no leader answered: {}", why.join("; ")))
+    Err(format!("no leader responded: {}", why.join("; ")))
 }

@@ -80,7 +80,8 @@ impl Archive {
         match applied.filter(|applied| *applied > last) {
             None => Ok(()),
             Some(applied) => Err(Error::damaged(format!(
-                "the log ends with entry {last}, and the node's own checkpoint is as of entry {applied}: the log has lost its end"
+                "the log ends with entry {last}, but the node's checkpoint is at entry {applied}: the end of the \
+                     log is missing"
             ))),
         }
     }
@@ -272,7 +273,7 @@ impl Replay {
         let says_otherwise = |proof: &Proof| proof.witness == Witness::Snapshot && !proof.is_equal();
         match self.proofs_here().into_iter().find(says_otherwise) {
             Some(proof) => Err(Error::damaged(format!(
-                "the snapshot {} holds the state of another digest than its header says ({} and {})",
+                "the state in the snapshot {} does not match the digest in its header ({} and {})",
                 snapshot.display(),
                 proof.ours,
                 proof.theirs
@@ -342,7 +343,7 @@ fn headers(
         match Reader::open(disk, &files.path(index)) {
             Ok(reader) => drop(headers.insert(index, reader.header().clone())),
             Err(error) if source == Source::Copy => return Err(error.into()),
-            Err(error) => warnings.push(format!("a snapshot is left out: {error}")),
+            Err(error) => warnings.push(format!("ignoring a snapshot: {error}")),
         }
     }
     Ok(headers)
@@ -358,7 +359,7 @@ fn standing(
     let notes = condition.notes();
     if let Some(Repair::Rebuild { reason } | Repair::RebuildAll { reason }) = notes.repair {
         warnings.push(format!(
-            "the node's own checkpoint is left out: it was to be rebuilt ({reason})"
+            "ignoring the node's checkpoint: it was marked for a rebuild ({reason})"
         ));
         return Ok(None);
     }
@@ -378,7 +379,7 @@ fn standing(
     // The checkpoint is only one of several references, so the log can be replayed without it.
     Ok(read.unwrap_or_else(|error| {
         let at = directory.display();
-        warnings.push(format!("the node's own checkpoint in {at} is left out: {error}"));
+        warnings.push(format!("ignoring the node's checkpoint in {at}: {error}"));
         None
     }))
 }

@@ -100,12 +100,12 @@ impl SnapshotCopy {
         if let Some(file) = &self.file {
             file.sync_data().map_err(failed(directory))?;
             let reader = Reader::open(&**disk, &self.snapshots.path_unfinished(self.start))
-                .map_err(|error| Error::Copy(format!("what came is no whole snapshot: {error}")))?;
+                .map_err(|error| Error::Copy(format!("the received data is not a complete snapshot: {error}")))?;
             let header = reader.header();
             if (header.index, header.cluster) != (self.start, self.identity.cluster) {
                 return Err(Error::Copy(format!(
-                    "the snapshot that came is as of entry {} of cluster {:016x}, and that as of entry {} of cluster \
-                     {:016x} was asked for",
+                    "received the snapshot at entry {} of cluster {:016x}, but requested the snapshot at entry \
+                         {} of cluster {:016x}",
                     header.index, header.cluster.0, self.start, self.identity.cluster.0
                 )));
             }
@@ -149,7 +149,7 @@ impl LogCopy {
         for record in &records {
             if record.index != next || record.index > last {
                 return Err(Error::Copy(format!(
-                    "entry {} came where entry {next} of {last} was to come",
+                    "received entry {}, but expected entry {next} of {last}",
                     record.index
                 )));
             }
@@ -157,7 +157,7 @@ impl LogCopy {
         }
         if records.is_empty() {
             return Err(Error::Copy(format!(
-                "the node gave no entry {next}, and said that it has it"
+                "the node did not send entry {next}, although it reported having it"
             )));
         }
         let appended = wait_for(|done| self.log.append(records, done)).await;

@@ -18,12 +18,12 @@ pub enum Source {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A running node has locked the directory.
-    #[error("{0} belongs to a node that runs: stop it, or copy the directory and replay the copy")]
+    #[error("{0} belongs to a running node: stop the node, or copy the directory and replay the copy")]
     InUse(PathBuf),
     /// The directory does not contain a node's data.
     #[error(
-        "{0} is no data directory of a node, and no whole copy of one: name the directory that was given to `seachange serve \
-         --data`, or to `seachange replay --from URL --keep`"
+        "{0} is neither a node's data directory nor a complete copy of one: specify the directory that was given \
+             to `seachange serve --data`, or to `seachange replay --from URL --keep`"
     )]
     NoNode(PathBuf),
     /// A file is corrupt or missing.
@@ -38,13 +38,13 @@ pub enum Error {
     #[error("{0}")]
     Unreadable(String),
     /// The data received from a running node is unusable.
-    #[error("the copy cannot be made: {0}")]
+    #[error("cannot create the copy: {0}")]
     Copy(String),
     /// The directory of a copy cannot be written.
     #[error("the copy cannot be written: {0}")]
     CopyDisk(String),
     /// Part of a copy is missing.
-    #[error("the copy is not whole: it goes up to entry {last}, and its log in {} ends at entry {here}", log.display())]
+    #[error("the copy is incomplete: it should reach entry {last}, but its log in {} ends at entry {here}", log.display())]
     NotWhole {
         /// The directory of the copy's log.
         log: PathBuf,
@@ -55,7 +55,8 @@ pub enum Error {
     },
     /// No retained state is old enough for the requested range.
     #[error(
-        "no state from before entry {wanted} is left here: the oldest from which the log goes on is as of entry {oldest}"
+        "no state from before entry {wanted} is available: the oldest state from which the log can be replayed \
+             is at entry {oldest}"
     )]
     TooOld {
         /// The first requested entry.
@@ -65,14 +66,14 @@ pub enum Error {
     },
     /// The log was purged, and no snapshot covers the purged entries.
     #[error(
-        "the log begins with entry {0}, and no snapshot from before it is left: copy a directory that has one, or restore a \
-         backup"
+        "the log starts at entry {0}, and no snapshot from before that entry exists: copy a directory that has \
+             one, or restore a backup"
     )]
     NoStart(Index),
     /// The entry is not known to be committed.
     #[error(
-        "entry {wanted} is not known to be committed: this directory knows of entries up to {committed}, and what may stand \
-         behind is hearsay"
+        "entry {wanted} is not known to be committed: this directory has committed entries up to {committed}, \
+             and later entries may be uncommitted"
     )]
     NotCommitted {
         /// The requested entry.
@@ -81,7 +82,7 @@ pub enum Error {
         committed: Index,
     },
     /// An entry cannot be applied during the replay.
-    #[error("entry {index} cannot be applied here: {reason}")]
+    #[error("cannot replay entry {index}: {reason}")]
     Stopped {
         /// Index of the entry.
         index: Index,
@@ -89,7 +90,7 @@ pub enum Error {
         reason: String,
     },
     /// The candidate version cannot be activated.
-    #[error("the version to be tried cannot take over behind entry {index}: {reason}")]
+    #[error("cannot activate the candidate version after entry {index}: {reason}")]
     Refused {
         /// The entry after which the version was to become active.
         index: Index,

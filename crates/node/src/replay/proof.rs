@@ -72,19 +72,19 @@ impl fmt::Display for Proof {
             Witness::Node { node, reported } => {
                 write!(
                     formatter,
-                    "before entry {index}, as node {node} reports in entry {reported}"
+                    "before entry {index}, reported by node {node} in entry {reported}"
                 )?;
             }
-            Witness::Snapshot => write!(formatter, "as of entry {index}, as its snapshot says")?,
-            Witness::Checkpoint => write!(formatter, "as of entry {index}, as the node's own checkpoint says")?,
-            Witness::Asked => write!(formatter, "as of entry {index}, as the node said when it was copied")?,
+            Witness::Snapshot => write!(formatter, "at entry {index}, according to its snapshot")?,
+            Witness::Checkpoint => write!(formatter, "at entry {index}, according to the node's checkpoint")?,
+            Witness::Asked => write!(formatter, "at entry {index}, reported by the node when it was copied")?,
         }
         if self.is_equal() {
             write!(formatter, ": equal ({ours})")
         } else if theirs == ours {
-            write!(formatter, ": NOT EQUAL: the streams end elsewhere")
+            write!(formatter, ": NOT EQUAL: the streams have different end offsets")
         } else {
-            write!(formatter, ": NOT EQUAL: {theirs} there, {ours} here")
+            write!(formatter, ": NOT EQUAL: {theirs} in production, {ours} in the replay")
         }
     }
 }

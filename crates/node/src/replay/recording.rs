@@ -241,7 +241,7 @@ impl Recording {
                 content.get(Format::PREFIX_BYTES..).unwrap_or_default()
             }
             Some(_) | None => {
-                let detail = "its checksum is wrong: it was cut short, or some of its bytes were changed";
+                let detail = "checksum mismatch: the file was truncated or modified";
                 return Err(RECORDING.unreadable(path, detail));
             }
         };
@@ -277,10 +277,13 @@ impl Recording {
         let mut before = self.start;
         for entry in &self.entries {
             if entry.index <= before {
-                return Err(format!("entry {} does not stand behind entry {before}", entry.index));
+                return Err(format!("entry {} is out of order after entry {before}", entry.index));
             }
             if entry.requests.len() != entry.outcomes.len() {
-                return Err(format!("entry {} has not an outcome for each command", entry.index));
+                return Err(format!(
+                    "entry {} does not have exactly one outcome per command",
+                    entry.index
+                ));
             }
             before = entry.index;
         }
@@ -292,8 +295,8 @@ impl Recording {
 fn check_size(bytes: usize) -> Result<(), Error> {
     if bytes > RECORDING_BYTES_MAX {
         return Err(Error::Unreadable(format!(
-            "the recording has {bytes} bytes or more, and {RECORDING_BYTES_MAX} are the most: record fewer entries, or \
-             begin where there were fewer rows"
+            "the recording has at least {bytes} bytes, which exceeds the limit of {RECORDING_BYTES_MAX}: record \
+                 fewer entries, or start at an entry with fewer rows"
         )));
     }
     Ok(())
@@ -330,8 +333,8 @@ fn of_application(replay: &Replay, name: &str) -> Result<(BTreeMap<String, Table
     let in_force = application.and_then(|it| Some((it.tables.clone(), it.in_force?)));
     in_force.ok_or_else(|| {
         Error::Unreadable(format!(
-            "no version of {name:?} is in force as of entry {index}: a recording begins behind the switch that brought one in, and \
-             ends before its removal"
+            "no version of {name:?} is active at entry {index}: a recording must start after the application was \
+                 activated and end before it was removed"
         ))
     })
 }
@@ -386,7 +389,7 @@ impl<'a> Trial<'a> {
         };
         if manifest.application != recording.application {
             return Err(refused(format!(
-                "it is a version of {}, and the recording is of {}",
+                "it is a version of {}, but the recording is of {}",
                 manifest.application, recording.application
             )));
         }
@@ -508,7 +511,7 @@ impl Recording {
             let unread = |row: &RecordedRow| row.shape != table.shape && !table.converts.contains(&row.shape);
             if let Some(row) = rows.find(|row| unread(row)) {
                 return Err(format!(
-                    "table {} holds rows of shape {}, and version {} neither writes nor converts that",
+                    "table {} contains rows of shape {}, which version {} neither writes nor converts",
                     table.name, row.shape, manifest.version
                 ));
             }

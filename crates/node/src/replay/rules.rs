@@ -73,7 +73,12 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
     rules.extend(removed.map(|(name, removed)| of_itself(name, describe(removed))));
     let is_gone = |name: &&String| !after.applications.contains_key(*name);
     let purged = before.removed.keys().filter(is_gone);
-    rules.extend(purged.map(|name| of_itself(name, "purged: its rows, events and consumers are gone for good".into())));
+    rules.extend(purged.map(|name| {
+        of_itself(
+            name,
+            "purged: its rows, events and consumers are permanently deleted".into(),
+        )
+    }));
     if before.cluster.level != after.cluster.level {
         let what = format!(
             "the cluster's level: {} → {}",
@@ -89,7 +94,7 @@ fn describe(removed: &Removed) -> String {
         "" => String::new(),
         reason => format!(" ({reason})"),
     };
-    format!("removed: it answers nothing any more, and its data is kept{reason}")
+    format!("removed: it no longer handles requests, and its data is retained{reason}")
 }
 
 /// Describes the first entry of a purge that spans several entries. From that entry on, some data is deleted.
@@ -99,7 +104,7 @@ pub(super) fn purge_began(application: &str, index: Index, time: TimeMs) -> Rule
         time,
         application: application.to_owned(),
         change: None,
-        what: "its purge began: from here on some of its rows are gone".to_owned(),
+        what: "purge started: some of its rows are deleted from this entry on".to_owned(),
         before: None,
         after: None,
         place: None,

@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(
             reader.read_at(&mut tail, 8).unwrap(),
             3,
-            "a handle from before sees it too"
+            "an existing handle also sees the write"
         );
         assert_eq!(&tail[..3], b"8ab");
         writer.set_len(3).unwrap();

@@ -75,8 +75,9 @@ pub async fn check(
                 warn!(
                     %held,
                     %last,
-                    "the data directory is an older copy; this node does not vote until its log has caught up. If the other \
-                     voters are no majority, as in a cluster of two, run `seachange recover` on an intact member"
+                    "the data directory is an older copy; this node does not vote until its log has caught up. \
+                         If the other voters do not form a quorum, as in a cluster of two, run `seachange recover` on \
+                         an intact member"
                 );
                 // Both are saved before waiting, because the member that detected the copy may be down at the next start.
                 disk.write_whole(&marker, &[]).map_err(disk_error)?;

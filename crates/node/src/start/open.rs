@@ -72,7 +72,7 @@ fn lock(disk: &dyn Disk, data: &Path) -> Result<Box<dyn FileLock>, StartError> {
     disk.lock(&path).map_err(|error| match error.kind() {
         std::io::ErrorKind::WouldBlock => StartError::InUse(data.to_owned()),
         std::io::ErrorKind::IsADirectory => StartError::Store(format!(
-            "{} is a directory, and a file belongs there: remove it",
+            "{} is a directory, but must be a file: remove it",
             path.display()
         )),
         _ => store(error),
@@ -121,8 +121,8 @@ pub async fn open(
             Err(Fault::Other(error)) => return Err(error),
             Err(Fault::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
                 return Err(StartError::Store(format!(
-                    "{reason}; it was rebuilt {rebuilt} times and still cannot be read: a binary older than the one that \
-                     wrote it (this one is {}), or a disk that fails",
+                    "{reason}; the data was rebuilt {rebuilt} times and still cannot be read: either this binary \
+                         ({}) is older than the one that wrote the data, or the disk is failing",
                     env!("CARGO_PKG_VERSION")
                 )));
             }
@@ -173,10 +173,10 @@ fn lost_log(site: &Site<'_>) -> StartError {
         false => "restore a backup (seachange restore)".to_owned(),
     };
     StartError::Store(format!(
-        "{} is the data directory of node {}, and its log is gone. The node had promised to keep what stood in it, so it must \
-         not vote as if nothing had happened: acknowledged commands could be lost. If the files are elsewhere, bring them \
-         back. Otherwise let the node join as a new member, with an empty directory (--data) and the peer address of a member \
-         (--join); or, {remedy}",
+        "{} is the data directory of node {}, but its log is missing. The node acknowledged the entries in that \
+             log, so it must not vote without them: acknowledged commands could be lost. If the files were moved, \
+             move them back. Otherwise, add the node as a new member, with an empty directory (--data) and the peer \
+             address of a member (--join); or {remedy}",
         data.display(),
         site.identity.node
     ))
@@ -238,14 +238,15 @@ async fn settle_address(
 fn require_no_copy(config: &Config, environment: &Environment) -> Result<(), StartError> {
     let copied = copied::read(&*environment.disk, &config.data).map_err(|error| {
         StartError::Store(format!(
-            "{error}: such a file lies beside a copy for replay, and nobody may serve from one; give this node a directory of \
-             its own (--data)"
+            "{error}: this file marks a copy made for replay, and a node cannot serve from such a copy; give \
+                 this node its own directory (--data)"
         ))
     })?;
     if let Some(copied) = copied {
         return Err(StartError::Store(format!(
-            "{} holds a copy of node {}'s snapshot and log that `seachange replay --from` has taken, and nobody may serve \
-             from it: replay it (seachange replay --data), or give this node a directory of its own (--data)",
+            "{} contains a copy of node {}'s snapshot and log made by `seachange replay --from`, and a node \
+                 cannot serve from it: replay it (seachange replay --data), or give this node its own directory \
+                 (--data)",
             config.data.display(),
             copied.node
         )));
@@ -264,7 +265,7 @@ async fn wait_for_room(config: &Config, environment: &Environment) {
                         free,
                         needed = DISK_START_BYTES_MIN,
                         data = %config.data.display(),
-                        "the disk is full: waiting for room before this node starts"
+                        "the disk is full: waiting for free space before starting this node"
                     );
                 }
                 told = true;
@@ -312,7 +313,7 @@ async fn repair_noted(site: &Site<'_>, hello: &Hello) -> Result<(), String> {
                 Ok(_) => Ok(()),
                 // The existing data is unchanged, and the leader will offer its snapshot again.
                 Err(why) => {
-                    warn!(why, "the snapshot that arrived cannot be installed");
+                    warn!(why, "cannot install the received snapshot");
                     site.condition.note(|notes| notes.repair = None)
                 }
             }
@@ -358,7 +359,7 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
     let applied = machine.applied();
     if let Some((purged, _)) = log.purged().filter(|(purged, _)| *purged > applied) {
         return Err(Fault::Damaged(format!(
-            "the state is as of entry {applied}, and the log begins after entry {purged}: a checkpoint was lost"
+            "the state is at entry {applied}, but the log begins after entry {purged}: a checkpoint was lost"
         )));
     }
     if log.last().is_none() && has_held_records(site, log) {
@@ -368,7 +369,7 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
     let last = log.last().map(|(last, _)| last).unwrap_or_default();
     if applied > last {
         return Err(other(format!(
-            "the log ends with entry {last}, and the state is as of entry {applied}: the log has lost its end; {}",
+            "the log ends at entry {last}, but the state is at entry {applied}: the end of the log was lost; {}",
             rebuild_remedy(&config.data)
         )));
     }
@@ -420,7 +421,7 @@ fn has_held_records(site: &Site<'_>, log: &Log) -> bool {
 /// Creates a snapshot of the current state. The Raft library requires that a node with a purged log has a snapshot from
 /// which the log continues.
 fn first_snapshot(held: &Held, streams: &Streams, log: &Log, keeper: &Keeper) -> Result<(), Fault> {
-    info!("making a snapshot: the log was purged, and there is none from which it goes on");
+    info!("creating a snapshot: the log was purged, and no snapshot covers the purged entries");
     let backend = held.state.backend();
     let members = checkpoint::load_members(&held.state).map_err(|error| match error {
         StateError::Damaged(_) => Fault::Damaged(error.to_string()),

@@ -14,12 +14,13 @@ pub fn close(disk: &dyn Disk, data: &Path) {
         Ok(false) => {}
         Ok(true) => info!(
             data = %data.display(),
-            "other users of this machine could read this node's data: now only its own user can"
+            "this node's data was readable by other local users; it is now accessible only to its owner"
         ),
         Err(error) => warn!(
             %error,
             data = %data.display(),
-            "other users of this machine can read this node's data, and their rights could not be taken: run chmod -R go= on it"
+            "this node's data is readable by other local users, and its permissions could not be changed: run \
+                 chmod -R go= on the data directory"
         ),
     }
 }

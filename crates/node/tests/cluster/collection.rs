@@ -91,7 +91,11 @@ async fn retired_version_module_is_deleted_everywhere() {
         })
         .await;
     let catalog = a.cluster.catalog();
-    assert_eq!(catalog.modules.len(), 2, "somebody may be about to plan with it");
+    assert_eq!(
+        catalog.modules.len(),
+        2,
+        "an unused module is retained for a while, because a new plan may refer to it"
+    );
 
     later.store(limits::MODULE_IDLE_MS, Ordering::Relaxed);
     let (gone, stays) = (Digest::of(&first), Digest::of(&second));
@@ -124,7 +128,7 @@ async fn retired_version_module_is_deleted_everywhere() {
     drop(b.cluster);
     let b = world.start("b", &[2], None).await;
     let at_once = transformed(&b, Consistency::Stale).await;
-    assert_eq!(at_once, "3", "a read waits until the module that stays is compiled");
+    assert_eq!(at_once, "3", "a read waits until the remaining module is compiled");
     assert_eq!(world.add(&[&a, &b, &c], 5).await, "10");
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(transformed(&b, Consistency::Linearizable).await, "3");
@@ -134,7 +138,7 @@ async fn retired_version_module_is_deleted_everywhere() {
         member.node.shutdown().await;
         drop(member.cluster);
     }
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
     let proofs = proofs(&steps);
     assert!(proofs.iter().all(Proof::is_equal), "{proofs:#?}");

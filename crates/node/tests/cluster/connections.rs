@@ -52,10 +52,13 @@ async fn peer_connection_over_limit_waits() {
         assert!(futures::poll!(read.as_mut()).is_pending());
         // The node keeps working while the connection waits.
         world.until(&a, "itself", |status, _| status.role == Role::Leader).await;
-        assert!(futures::poll!(read.as_mut()).is_pending(), "it is not its turn");
+        assert!(
+            futures::poll!(read.as_mut()).is_pending(),
+            "the connection must wait for a free slot"
+        );
         drop(held.pop());
         let greeted = timeout(&world.environment, PATIENCE, read).await;
-        greeted.expect("its turn comes").expect("greeted");
+        greeted.expect("a slot becomes free").expect("greeted");
     }
     assert_eq!(welcome[8], 2, "a welcome");
     a.node.shutdown().await;

@@ -19,7 +19,7 @@ async fn begin(
     directory: &Path,
     from: Option<Index>,
 ) -> (CopyListing, SnapshotCopy, Index) {
-    let listing = cluster.begin_copy().await.expect("nobody else copies");
+    let listing = cluster.begin_copy().await.expect("no other copy is in progress");
     let nothing = (listing.first <= Index(1)).then_some(Index(0));
     let goes_on = |index: &Index| index.next() >= listing.first;
     let snapshots = listing.snapshots.iter().map(|snapshot| snapshot.index).filter(goes_on);
@@ -37,25 +37,25 @@ pub async fn take(world: &World, cluster: &dyn Cluster, directory: &Path, from: 
         let piece = cluster
             .copy_snapshot(listing.copy, start, snapshot.bytes())
             .await
-            .expect("it is kept");
+            .expect("the snapshot is retained");
         if piece.is_empty() {
             break;
         }
-        snapshot.put(&piece).expect("there is room");
+        snapshot.put(&piece).expect("the write succeeds");
     }
     let mut log = snapshot.end().await.expect("that is the snapshot");
     while log.next() <= listing.last {
         let page = cluster
             .copy_entries(listing.copy, log.next())
             .await
-            .expect("they are kept");
+            .expect("the entries are retained");
         log.put(&page, listing.last).await.expect("those are the entries");
     }
     let said = Said {
         index: listing.applied,
         digest: listing.digest,
     };
-    log.end(listing.last, vec![said]).await.expect("there is room");
+    log.end(listing.last, vec![said]).await.expect("the write succeeds");
     cluster.end_copy(listing.copy);
     listing
 }
@@ -118,7 +118,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
             }],
         },
     )
-    .expect("there is room");
+    .expect("the write succeeds");
     assert!(!replayed(&world, &whole).last().expect("there are some").is_equal());
     let served = world.try_start("later", &[1, 2], None).await.err();
     assert!(
@@ -175,7 +175,7 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
     }
     purged(&world, &a, Index(20)).await;
     let cluster = &*a.cluster;
-    let listing = cluster.begin_copy().await.expect("nobody else copies");
+    let listing = cluster.begin_copy().await.expect("no other copy is in progress");
     let copy = listing.copy;
     let second = cluster.begin_copy().await.err();
     assert!(
@@ -197,7 +197,10 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
         cluster.copy_snapshot(other, listing.last, 0).await,
         Err(ReadError::UnknownCopy)
     );
-    assert!(cluster.begin_copy().await.is_err(), "ended by a stranger");
+    assert!(
+        cluster.begin_copy().await.is_err(),
+        "ending a different copy id must not end this copy"
+    );
     let unknown = cluster.copy_snapshot(copy, Index(3), 0).await;
     assert!(matches!(unknown, Err(ReadError::UnknownSnapshot(_))), "{unknown:?}");
     assert_eq!(cluster.copy_entries(copy, listing.last.next()).await, Ok(Bytes::new()));
@@ -217,7 +220,7 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
 }
 
 async fn refused(copy: impl Future<Output = Result<LogCopy, Error>>) -> String {
-    copy.await.err().expect("that is no copy").to_string()
+    copy.await.err().expect("the copy is invalid").to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,19 +234,19 @@ async fn malformed_copy_data_is_rejected() {
     let page = cluster
         .copy_entries(listing.copy, Index(1))
         .await
-        .expect("they are kept");
+        .expect("the entries are retained");
     let behind = cluster
         .copy_entries(listing.copy, Index(2))
         .await
-        .expect("they are kept");
+        .expect("the entries are retained");
     let index = listing.snapshots[0].index;
     let mut bytes = cluster
         .copy_snapshot(listing.copy, index, 0)
         .await
-        .expect("it is kept")
+        .expect("the snapshot is retained")
         .to_vec();
     cluster.end_copy(listing.copy);
-    let mut log = snapshot.end().await.expect("there is none");
+    let mut log = snapshot.end().await.expect("no snapshot is needed");
     let mut flipped = page.to_vec();
     flipped[8] ^= 1;
     for (wrong, why) in [
@@ -255,7 +258,7 @@ async fn malformed_copy_data_is_rejected() {
         let error = log
             .put(&wrong, listing.last)
             .await
-            .expect_err("those are no entries")
+            .expect_err("the entries are invalid")
             .to_string();
         assert!(error.contains(why), "{error}");
     }
@@ -268,20 +271,24 @@ async fn malformed_copy_data_is_rejected() {
     log.put(&page, listing.last).await.expect("those are the entries");
     drop(log);
     let open = |name: &str| Archive::open(&world.environment, &place(name), None).err();
-    assert_eq!(open("one"), Some(Error::NoNode(place("one"))), "it came to no end");
+    assert_eq!(
+        open("one"),
+        Some(Error::NoNode(place("one"))),
+        "the copy was never completed"
+    );
 
     let other = |name: &str, start: Index| {
         SnapshotCopy::begin(&world.environment, &place(name), (listing.cluster, listing.node), start).expect("new")
     };
     let mut wrong = other("two", index.next());
-    wrong.put(&bytes).expect("there is room");
+    wrong.put(&bytes).expect("the write succeeds");
     assert!(refused(wrong.end()).await.contains("was asked for"));
     let mut short = other("three", index);
-    short.put(&bytes[..20]).expect("there is room");
+    short.put(&bytes[..20]).expect("the write succeeds");
     assert!(refused(short.end()).await.contains("damaged"));
     bytes[30] ^= 1;
     let mut damaged = other("four", index);
-    damaged.put(&bytes).expect("there is room");
+    damaged.put(&bytes).expect("the write succeeds");
     assert!(refused(damaged.end()).await.contains("damaged"));
     a.node.shutdown().await;
 }

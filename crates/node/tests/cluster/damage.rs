@@ -56,7 +56,7 @@ async fn corrupt_state_is_rebuilt_from_local_data() {
         assert_eq!(
             world.add(&[&a, &b], 1).await,
             (21 + 2 * round).to_string(),
-            "the others go on"
+            "the other nodes keep serving"
         );
         c = world.start("c", &[1], None).await;
         world.agree(&[&a, &b, &c]).await;
@@ -84,7 +84,7 @@ async fn scan_detects_silent_corruption_and_rebuilds() {
         };
         backend
             .write(vec![(TableId(16), bytes::Bytes::from_static(b"all"), Some(row))])
-            .expect("a row of its own making");
+            .expect("the bogus row is written");
     }
     // Corrupt the snapshots too, so that the node cannot rebuild from local data.
     for snapshot in files(&world.data("c"), ".snapshot") {
@@ -116,7 +116,7 @@ async fn corrupt_log_requires_ordered_rebuild() {
         "{text}"
     );
     assert!(text.contains(&*segment.to_string_lossy()), "{text}");
-    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("it is noted");
+    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(total(&c, Consistency::Linearizable).await.1, "30");
@@ -155,7 +155,7 @@ async fn truncated_log_prevents_start() {
         text.contains("lost its end") && text.contains("seachange rebuild"),
         "{text}"
     );
-    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("it is noted");
+    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     for member in [a, b, c] {
@@ -192,7 +192,7 @@ async fn rebuild_from_older_snapshot_catches_up() {
     }
     world.agree(&[&a, &b, &c]).await;
     stop(c).await;
-    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("it is noted");
+    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     stop(b).await;
@@ -224,7 +224,7 @@ async fn rebuilt_node_ignores_its_old_digest() {
     {
         let ended = c.node.ended();
         futures::pin_mut!(ended);
-        assert!(futures::poll!(ended).is_pending(), "it goes on");
+        assert!(futures::poll!(ended).is_pending(), "the node keeps running");
     }
     for member in [a, b, c] {
         stop(member).await;
@@ -241,9 +241,9 @@ async fn corrupt_snapshot_is_recreated() {
     a.node.upkeep().make().await.expect("a snapshot");
     let snapshot = files(&world.data("a"), ".snapshot").remove(0);
     flip(&snapshot);
-    a.node.upkeep().scan().await.expect("the node itself is well");
+    a.node.upkeep().scan().await.expect("the node's data is intact");
     assert_eq!(world.add(&[&a], 1).await, "2");
-    a.node.upkeep().scan().await.expect("and has a sound snapshot");
+    a.node.upkeep().scan().await.expect("the new snapshot is intact");
     stop(a).await;
 }
 

@@ -145,7 +145,7 @@ async fn see_through(world: &World, name: &str) -> Result<(), String> {
         match ending {
             Some(Ending::Restart(_)) => started = world.try_start_with(name, registry(), None).await,
             Some(Ending::Stop(reason) | Ending::Removed(reason)) => return Err(reason),
-            None => return Err("it serves, and what it has is not what it had".to_owned()),
+            None => return Err("the node serves, but its data has changed".to_owned()),
         }
     }
 }
@@ -221,7 +221,7 @@ async fn any_file_corruption_recovers_or_reports_remedy() {
             copy(whole, &world.data(&name));
             damage(&world.data(&name).join(file));
             let outcome = timeout(&world.environment, 2 * PATIENCE, see_through(world, &name)).await;
-            let outcome = outcome.unwrap_or_else(|_| Err("nothing came of it".to_owned()));
+            let outcome = outcome.unwrap_or_else(|_| Err("timed out".to_owned()));
             fs::remove_dir_all(world.data(&name)).ok();
             let what = format!("{}: {how}", file.display());
             // A single node can rebuild its rows, events and snapshots from its log.
@@ -230,9 +230,9 @@ async fn any_file_corruption_recovers_or_reports_remedy() {
                 .any(|kind| file.starts_with(kind));
             match outcome {
                 Ok(()) => None,
-                Err(text) if must_come_back => Some(format!("{what}: does not come back: {text}")),
+                Err(text) if must_come_back => Some(format!("{what}: did not recover: {text}")),
                 Err(text) if WAYS_OUT.iter().any(|way| text.contains(way)) => None,
-                Err(text) => Some(format!("{what}: does not say what to do: {text}")),
+                Err(text) => Some(format!("{what}: no remedy in the message: {text}")),
             }
         }
     });

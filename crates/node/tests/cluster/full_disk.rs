@@ -92,7 +92,7 @@ async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<
             world.environment.sleep(std::time::Duration::from_millis(20)).await;
         }
     });
-    assert!(waited.await.is_ok(), "{what} did not come");
+    assert!(waited.await.is_ok(), "timed out waiting for {what}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,7 +185,7 @@ async fn full_follower_catches_up_after_space_is_freed() {
             sum = world.add(&[&a, &b], 1).await.parse().unwrap_or_default();
         }
     });
-    assert!(stuck.await.is_ok(), "the full follower takes no more");
+    assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
     free.store(u64::MAX, Ordering::Relaxed);
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(total(&c, Consistency::Linearizable).await.1, sum.to_string());
@@ -229,7 +229,7 @@ async fn full_follower_defers_snapshot_download() {
             world.add(&[&a, &b], 1).await;
         }
     });
-    assert!(stuck.await.is_ok(), "the full follower takes no more");
+    assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
     for member in [&a, &b] {
         purged(&world, member, c.cluster.status().last).await;
     }
@@ -245,7 +245,7 @@ async fn full_follower_defers_snapshot_download() {
             world.environment.sleep(Duration::from_millis(10)).await;
         }
     });
-    assert!(gone.await.is_ok(), "what had come of it takes no room");
+    assert!(gone.await.is_ok(), "the partial download is deleted");
     free.store(u64::MAX, Ordering::Relaxed);
     let c = world.catch_up("c", c, &[&a, &b]).await;
     for member in [a, b, c] {

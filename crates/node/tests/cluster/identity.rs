@@ -51,7 +51,7 @@ async fn voter_without_log_requires_rebuild() {
                 assert!(text.contains(says), "{parts:?}: {text}");
             }
         }
-        node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("it is noted");
+        node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
         c = world.start("c", &[1], None).await;
         world.agree(&[&a, &b, &c]).await;
         assert_eq!(total(&c, Consistency::Linearizable).await.1, "5");
@@ -102,7 +102,7 @@ async fn founder_without_data_does_not_bootstrap_again() {
     stop(a).await;
     remove(&world.data("a"), &["state"]);
     let a = world.start("a", &[1], None).await;
-    assert_eq!(world.add(&[&a], 1).await, "2", "the log has it all");
+    assert_eq!(world.add(&[&a], 1).await, "2", "the state is rebuilt from the log");
     stop(a).await;
 
     remove(&world.data("a"), &["state"]);
@@ -231,7 +231,7 @@ async fn duplicate_node_is_rejected_or_reported() {
     stop(c).await;
     let copy = world.start("copy", &[1], None).await;
     world
-        .until(&copy, "the way back", |status, _| status.leader.is_some())
+        .until(&copy, "a leader", |status, _| status.leader.is_some())
         .await;
     let c = world.start("c", &[1], None).await;
     for member in [&a, &b] {
@@ -245,7 +245,7 @@ async fn duplicate_node_is_rejected_or_reported() {
     stop(copy).await;
     for member in [&a, &b] {
         world
-            .until(member, "an end", |status, _| status.troubles.is_empty())
+            .until(member, "the report to clear", |status, _| status.troubles.is_empty())
             .await;
     }
     for member in [a, b, c] {

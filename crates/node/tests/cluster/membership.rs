@@ -25,7 +25,7 @@ async fn joined_nodes_catch_up_and_agree() {
         assert_eq!(
             total(member, Consistency::Linearizable).await.1,
             "60",
-            "fresh at every node"
+            "every node serves the latest value"
         );
     }
     world.agree(&[&a, &b, &c]).await;
@@ -109,7 +109,7 @@ async fn change_reports_voter_that_blocks_it() {
             .any(|blocker| blocker.what.to_string().contains("b cannot run version 2"))
     };
     world.until(&a, "the reason", |_, catalog| failed(catalog)).await;
-    assert_eq!(world.add(&members, 1).await, "1", "version 1 goes on meanwhile");
+    assert_eq!(world.add(&members, 1).await, "1", "version 1 remains active");
     // Restart the node with a binary that includes version 2.
     b.node.shutdown().await;
     drop(b.cluster);
@@ -141,7 +141,7 @@ async fn node_parks_until_it_has_active_version() {
         .until(&c, "the parked node's reason", |status, _| why(status))
         .await;
     world.voters(&a, 3).await;
-    assert_eq!(world.add(&[&a, &b], 1).await, "5", "the others go on");
+    assert_eq!(world.add(&[&a, &b], 1).await, "5", "the other nodes keep serving");
     let parked_at = c.cluster.status().applied;
     world
         .until(&c, "replication", |status, _| status.last > parked_at)

@@ -13,7 +13,7 @@ async fn stopped(world: &World, member: Member) -> String {
     let ending = environment::timeout(&world.environment, PATIENCE, member.node.ended()).await;
     let reason = match ending.expect("the node ends by itself") {
         Ending::Stop(reason) | Ending::Removed(reason) => reason,
-        Ending::Restart(reason) => panic!("it is to be started again: {reason}"),
+        Ending::Restart(reason) => panic!("unexpected restart: {reason}"),
     };
     gone(member).await;
     reason
@@ -73,13 +73,13 @@ async fn entry_that_crashes_twice_parks_node() {
         why.contains("has stopped this node 2 times") && why.contains("remove the file fault"),
         "{why}"
     );
-    assert!(status.committed > status.applied, "its log goes on");
+    assert!(status.committed > status.applied, "the node keeps replicating");
     assert_eq!(total(&parked, Consistency::Stale).await.1, "1");
     gone(parked).await;
 
     // After the fault file is removed and the code is fixed, the node continues and writes no new fault file.
     let note = world.data("a").join("fault");
-    std::fs::remove_file(&note).expect("the note is there");
+    std::fs::remove_file(&note).expect("the fault file exists");
     let mended = world.start("a", &[1], None).await;
     assert_eq!(total_at_the_end(&world, &mended).await, "667");
     assert!(!note.exists());
@@ -142,7 +142,7 @@ async fn skip(world: &World, members: &[&Member], entry: Index) -> Decision {
             world.environment.sleep(std::time::Duration::from_millis(20)).await;
         }
     });
-    decided.await.expect("a leader takes it")
+    decided.await.expect("a leader accepts the proposal")
 }
 
 /// Submits the poison command (666) to the leader, and returns its idempotency key.
@@ -162,7 +162,7 @@ async fn submit_poison(world: &World, members: &[&Member]) -> Claim {
             other => panic!("{other:?}"),
         }
     }
-    panic!("nobody leads");
+    panic!("no leader");
 }
 
 fn skipped_outcome(outcome: &Outcome) -> bool {
@@ -218,7 +218,7 @@ async fn poison_entry_is_skipped_everywhere_and_in_replay() {
     let (applied, digest) = (a.cluster.status().applied, a.cluster.status().digest);
     futures::join!(gone(a), gone(b), gone(c));
     // Replay also skips the entry, although its code would not crash on it.
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let (replay, steps) = run(archive
         .replay(&registry(&[1]), None, Some(applied))
         .expect("from entry 1"));

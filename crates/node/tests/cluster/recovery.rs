@@ -18,7 +18,7 @@ fn backend(directory: &Path) -> Result<Arc<dyn Backend>, Error> {
 
 async fn collect(world: &World, name: &str) -> Survivor {
     let told = node::collect(&world.environment, backend, &world.data(name)).await;
-    told.expect("it tells what it holds")
+    told.expect("the survivor's data can be read")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +70,7 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     let at: Index = recover("a", &a).await.expect("it is the only voter").index;
     assert!(recover("a", &a).await.unwrap_err().contains("plan again"));
     let a = world.start("a", &[1], None).await;
-    assert_eq!(world.add(&[&a], 1).await, "8", "what b lacked is there");
+    assert_eq!(world.add(&[&a], 1).await, "8", "the command that b missed is preserved");
     assert!(a.cluster.status().applied > at);
     assert_eq!(a.cluster.catalog().epoch(), 2);
     let b = world.start("b", &[1], None).await;

@@ -103,7 +103,7 @@ async fn replay_matches_production_and_writes_nothing() {
     drop(a.cluster);
     let before = files(&world.data("a"));
 
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     assert_eq!(archive.warnings(), [] as [&str; 0]);
     assert!(archive.committed() >= applied);
     let (replay, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
@@ -131,7 +131,7 @@ async fn replay_reports_switches_and_first_commands() {
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
     let switches: Vec<&RuleChange> = steps
         .iter()
@@ -191,7 +191,7 @@ fn stops(mut replay: Replay) -> (Index, String) {
     loop {
         match replay.step() {
             Ok(Some(_)) => {}
-            Ok(None) => panic!("it came to its end"),
+            Ok(None) => panic!("replay reached the end of the log"),
             Err(Error::Stopped { index, reason }) => return (index, reason),
             Err(other) => panic!("{other}"),
         }
@@ -204,7 +204,7 @@ async fn replay_detects_divergent_code() {
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let versions =
         [(1, 3), (2, 2)].map(|(version, adds)| NativeApplication::new("adder", Version(version), Adder(adds)));
     let (_, steps) = run(archive
@@ -223,7 +223,7 @@ async fn what_if_replay_compares_another_version() {
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let registry = registry(&[1, 2, 3]);
     let (_, steps) = run(archive.replay(&registry, None, None).expect("from entry 1"));
     let third = steps
@@ -245,7 +245,7 @@ async fn what_if_replay_compares_another_version() {
         }
     };
     assert_eq!(total(&mut real), "3");
-    let same = WhatIf::begin(real, &Candidate::native(manifest(1))).expect("it can be tried all the same");
+    let same = WhatIf::begin(real, &Candidate::native(manifest(1))).expect("the replay starts despite the refusal");
     assert!(
         matches!(
             same.refusals(),
@@ -306,7 +306,7 @@ async fn recording_tests_any_version_offline() {
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let registry = registry(&[1, 2]);
     let (_, steps) = run(archive.replay(&registry, None, None).expect("from entry 1"));
     let commands: Vec<Index> = steps
@@ -328,7 +328,7 @@ async fn recording_tests_any_version_offline() {
     };
     let (short, long) = (record(commands[9]), record(archive.committed()));
     assert_eq!((short.commands(), long.commands()), (7, 13));
-    assert_eq!(trial(&short, 1), (7, 0, 0), "the same version does the same");
+    assert_eq!(trial(&short, 1), (7, 0, 0), "the same version gives the same results");
     assert_eq!(trial(&short, 3), (7, 7, 1));
     // 11 to 15 instead of 12, 14, … 20; then 16 instead of 21.
     assert_eq!(trial(&long, 1), (13, 6, 1));
@@ -393,14 +393,14 @@ async fn replay_reports_automatic_revert() {
         other => panic!("{other:?}"),
     };
     world
-        .until(&a, "the way back", |_, catalog| {
+        .until(&a, "the revert", |_, catalog| {
             catalog.changes[&change].stage == Stage::Reverted
         })
         .await;
     world.add(&[&a], 1).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    let archive = open(&world, "a").expect("nobody holds it any more");
+    let archive = open(&world, "a").expect("the data directory is unlocked");
     let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
     let by_itself: Vec<&RuleChange> = steps
         .iter()
@@ -419,7 +419,7 @@ async fn replay_reports_automatic_revert() {
         .iter()
         .flat_map(|step| &step.firsts)
         .next_back()
-        .expect("one answered");
+        .expect("a command was applied");
     assert!(first.version == Version(1) && first.index >= rule.index, "{first:?}");
 }
 
@@ -429,7 +429,7 @@ async fn replay_tolerates_torn_log_tail() {
     let (a, _) = lived(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
-    let whole = open(&world, "a").expect("nobody holds it any more").committed();
+    let whole = open(&world, "a").expect("the data directory is unlocked").committed();
     let log = world.data("a").join("log");
     let segments = files(&log);
     let is_used = |(path, bytes): &(&PathBuf, &Vec<u8>)| {
@@ -442,7 +442,7 @@ async fn replay_tolerates_torn_log_tail() {
     torn[end + 64..end + 96].fill(0x5a);
     std::fs::write(path, &torn).expect("a file");
     let before = files(&world.data("a"));
-    let archive = open(&world, "a").expect("it can be read all the same");
+    let archive = open(&world, "a").expect("the archive opens despite the torn write");
     assert!(
         archive.warnings().iter().any(|warning| warning.contains("torn")),
         "{:?}",

@@ -47,9 +47,7 @@ async fn unconfirmed_change_reverts_on_idle_cluster() {
                 .get(&change)
                 .is_some_and(|it| it.stage == Stage::Reverted)
         };
-        world
-            .until(member, "the way back", |_, catalog| reverted(catalog))
-            .await;
+        world.until(member, "the revert", |_, catalog| reverted(catalog)).await;
         let in_force = member
             .cluster
             .catalog()

@@ -92,7 +92,7 @@ async fn early_and_concurrent_maintenance_requests_complete() {
         upkeep.make().await.ok();
     };
     let answered = environment::timeout(&world.environment, crate::world::PATIENCE, asked).await;
-    assert!(answered.is_ok(), "nobody waits for ever");
+    assert!(answered.is_ok(), "the requests must not hang");
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
     world.add(&[&a], 1).await;
@@ -108,7 +108,7 @@ async fn early_and_concurrent_maintenance_requests_complete() {
 async fn snapshot_behind(world: &World, member: &Member, index: Index) {
     let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
         loop {
-            let listing = member.cluster.begin_copy().await.expect("nobody else copies");
+            let listing = member.cluster.begin_copy().await.expect("no other copy is in progress");
             member.cluster.end_copy(listing.copy);
             if listing.snapshots.last().is_some_and(|newest| newest.index > index) {
                 return;
@@ -186,7 +186,7 @@ async fn replay_retention_spans_upgrade_within_size_limit() {
         world.add(&[&a], 1).await;
     }
     purged(&world, &a, switch).await;
-    let listing = a.cluster.begin_copy().await.expect("nobody else copies");
+    let listing = a.cluster.begin_copy().await.expect("no other copy is in progress");
     assert_eq!(listing.snapshots.len(), 2);
     assert!(
         listing.snapshots.iter().all(|snapshot| snapshot.index > switch),

@@ -21,9 +21,7 @@ async fn leadership_follows_requests_and_drains() {
         note(&world, &all, node, MemberNote::Lead).await;
         for member in &members {
             world
-                .until(member, "the leader that was asked for", |status, _| {
-                    status.leader == Some(node)
-                })
+                .until(member, "the requested leader", |status, _| status.leader == Some(node))
                 .await;
         }
     }
@@ -41,7 +39,9 @@ async fn leadership_follows_requests_and_drains() {
     stop(a).await;
     let a = world.start("a", &[1], None).await;
     world
-        .until(&b, "the end of that", |_, catalog| !catalog.is_drained(drained))
+        .until(&b, "the drained flag to clear", |_, catalog| {
+            !catalog.is_drained(drained)
+        })
         .await;
     for member in [a, b, c] {
         stop(member).await;

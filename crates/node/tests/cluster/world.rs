@@ -239,7 +239,7 @@ impl World {
     /// Waits until the node requests a restart, and restarts it. Returns the new node and the reason.
     pub async fn start_again(&self, name: &str, member: Member) -> (Member, String) {
         let ending = timeout(&self.environment, PATIENCE, member.node.ended()).await;
-        let reason = match ending.expect("the node ends by itself") {
+        let reason = match ending.expect("the node requests a restart") {
             Ending::Restart(reason) => reason,
             Ending::Stop(reason) | Ending::Removed(reason) => panic!("{name} stopped: {reason}"),
         };
@@ -301,7 +301,7 @@ impl World {
             }
         });
         if waited.await.is_err() {
-            panic!("{what} did not come: {:#?}", member.cluster.status());
+            panic!("timed out waiting for {what}: {:#?}", member.cluster.status());
         }
     }
 
@@ -327,7 +327,7 @@ impl World {
                 self.environment.sleep(Duration::from_millis(20)).await;
             }
         });
-        proposed.await.expect("a leader takes it")
+        proposed.await.expect("a leader accepts the proposal")
     }
 
     pub async fn plan(&self, members: &[&Member], version: u32) -> ChangeId {
@@ -371,7 +371,7 @@ impl World {
                 self.environment.sleep(Duration::from_millis(20)).await;
             }
         });
-        match added.await.expect("a leader takes it") {
+        match added.await.expect("a leader accepts the command") {
             Outcome::Applied(reply) => String::from_utf8_lossy(&reply).into_owned(),
             other => format!("{other:?}"),
         }
@@ -397,7 +397,7 @@ impl World {
         });
         if agreed.await.is_err() {
             let seen: Vec<_> = members.iter().map(|member| member.cluster.status()).collect();
-            panic!("they did not come to the same index: {seen:#?}");
+            panic!("the members did not reach the same index: {seen:#?}");
         }
     }
 }

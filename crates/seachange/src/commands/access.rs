@@ -34,18 +34,20 @@ pub enum Command {
 }
 
 const BEGIN_HELP: &str = "\
+\
 Example:
   seachange access begin --data ./seachange-data --write admin.token
 
-Whoever can read the data directory of a member is taken for the cluster's owner, on that machine and as long as there is no
-administrator.";
+Until there is an administrator, any user who can read a member's data directory is treated as the cluster's owner on that
+machine.";
 
 const RECOVER_HELP: &str = "\
+\
 Example:
   seachange access recover --data ./seachange-data --at 10.0.0.1:7070
 
-Run it on each of these machines within an hour, as the user that runs the node. Then seachange access begin makes an
-administrator.";
+Run this on each of those machines within one hour, as the user that runs the node. Then create an administrator with
+seachange access begin.";
 
 /// Flags of `access recover`.
 #[derive(Debug, clap::Args)]
@@ -116,7 +118,8 @@ impl Command {
                 match cluster.json {
                     true => output::json(&changed),
                     false => output::line(
-                        "no roles are required: whoever a node lets in may do everything but change rights",
+                        "no roles are required: any client that a node admits may do everything except change \
+                             permissions",
                     ),
                 }
             }
@@ -127,12 +130,13 @@ impl Command {
 fn describe(info: &AccessInfo) -> String {
     let groups = match info.groups.is_empty() {
         true => String::new(),
-        false => format!(", of {}", info.groups.join(", ")),
+        false => format!(", a member of {}", info.groups.join(", ")),
     };
     let required = match info.required {
-        true => "Credentials are required: seachange role list says who may do what.",
+        true => "Credentials are required: seachange role list shows the permissions.",
         false => {
-            "No roles are required (seachange access require): whoever a node lets in may do everything but change rights."
+            "No roles are required (seachange access require): any client that a node admits may do everything \
+                 except change permissions."
         }
     };
     format!("You are {}{groups}.\n{required}", output::one_line(&info.you))
@@ -163,8 +167,8 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
         .and_then(|answer| answer.json())
         .map_err(|error| match error.code() {
             Code::PermissionDenied => Stopped::failed(
-                "there is an administrator already, who makes further ones (seachange token create NAME --role admin)",
-                "If nobody has an administrator's credentials any more: seachange access recover --help",
+                "an administrator already exists, and can create more (seachange token create NAME --role admin)",
+                "If all administrator credentials are lost, see seachange access recover --help",
             )
             .coded(Code::PermissionDenied.name()),
             _ => explain(error),
@@ -173,7 +177,8 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
         true => output::json(&made),
         false => {
             output::progress(format!(
-                "{principal} is an administrator by this token, which is shown this once. Require credentials with seachange access require."
+                "This token makes {principal} an administrator, and is shown only once. Require credentials with \
+                     seachange access require."
             ));
             secret_file::put(write.as_deref(), &made.token)
         }
@@ -183,8 +188,9 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
 fn secret_in(data: &Path) -> Result<String, Stopped> {
     let path = owner::path(data);
     let read = std::fs::read_to_string(&path).map_err(|error| {
-        let what = format!("{} cannot be read: {error}", path.display());
-        let remedy = "Run this on the machine of a member, as the user that runs the node, and name its data directory with --data.";
+        let what = format!("cannot read {}: {error}", path.display());
+        let remedy = "Run this on a member's machine, as the user that runs the node, and specify its data directory with \
+             --data.";
         Stopped::usage(what, remedy)
     })?;
     Ok(read.trim().to_owned())
@@ -204,10 +210,12 @@ async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyh
     let AccessRecovery { said, needed, .. } = recovery;
     match recovery.recovered {
         true => output::line(
-            "a majority has said it: make an administrator here with seachange access begin, and then revoke the tokens that are lost",
+            "a majority of the voters has confirmed the recovery: create an administrator here with seachange \
+                 access begin, and then revoke the lost tokens",
         ),
         false => output::line(format!(
-            "{said} of the {needed} voters that are needed: run this on the machine of another one within an hour"
+            "{said} of the {needed} required voters have confirmed: run this on another voter's machine within \
+                 an hour"
         )),
     }
 }
@@ -228,10 +236,10 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
         return output::json(&would_be);
     }
     match would_be.is_empty() {
-        true => output::line("nobody who has asked since the nodes started would be refused; nothing was done"),
+        true => output::line("no client seen since the nodes started would be rejected; nothing was done"),
         false => {
             output::line(table(would_be.into_iter()))?;
-            output::line("\nThese would be refused: give them credentials or roles first; nothing was done.")
+            output::line("\nThese clients would be rejected: give them credentials or roles first; nothing was done.")
         }
     }
 }
@@ -248,7 +256,7 @@ pub async fn refused_by_all(admin: &Admin) -> anyhow::Result<Vec<RefusedRecord>>
             Ok(listed) => listed,
             Err(client::Error::Unavailable(why)) => {
                 output::progress(format!(
-                    "{} does not answer, and whom it refused is left out: {why}",
+                    "{} is not responding, so the requests that it rejected are omitted: {why}",
                     member.name
                 ));
                 continue;
@@ -281,7 +289,7 @@ pub fn table<'a>(refused: impl Iterator<Item = &'a RefusedRecord>) -> String {
     let heading = ["last", "times", "who", "from", "what"].map(str::to_owned).to_vec();
     let row = |record: &RefusedRecord| {
         let who = match record.principal.as_str() {
-            "" => "(credentials not taken)",
+            "" => "(invalid credentials)",
             name => name,
         };
         vec![

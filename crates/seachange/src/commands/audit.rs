@@ -12,13 +12,14 @@ use crate::output;
 /// Flags of `audit`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Examples:
   seachange audit
   seachange audit --follow --json
   seachange audit --refused
 
-The audit is a stream of the log, kept as long as other streams are. What a node refuses by itself never reaches the log: --refused
-lists that of all members, since each was started.")]
+The audit log is a stream, with the same retention as other streams. Requests that a node rejects itself never reach the log:
+--refused lists them for all members, since each member started.")]
 pub struct Arguments {
     /// Keep printing new records as they arrive
     #[arg(long)]

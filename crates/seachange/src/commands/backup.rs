@@ -17,10 +17,11 @@ use crate::output::{self, Progress};
 /// Flags of `backup`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange backup --to ./backup
 
-It shows every command that was acknowledged before it began. seachange restore makes a new cluster of it.")]
+The backup includes every command that was acknowledged before it began. Use seachange restore to create a new cluster from it.")]
 pub struct Arguments {
     /// Directory for the backup; it must be new or empty
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
@@ -43,7 +44,8 @@ impl Arguments {
         let status = self.cluster.admin(&environment)?.status().await.map_err(explain)?;
         if !status.served_at.is_empty() {
             output::progress(format!(
-                "Another cluster has taken over from this one, and serves at {}: this backup has only what has come back from there.",
+                "Another cluster has taken over from this one, and serves at {}: this backup contains only the \
+                     writes that have been replicated back from it.",
                 status.served_at.join(", ")
             ));
         }
@@ -82,11 +84,11 @@ struct Taken {
 async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<Taken> {
     let disk = &*environment.disk;
     if disk.exists(to)? && !disk.list(to)?.is_empty() {
-        let remedy = "Name a directory that is new or empty.";
+        let remedy = "Specify a new or empty directory.";
         return Err(Stopped::failed(format!("{} is not empty", to.display()), remedy).into());
     }
     let asking = Progress::new(None, cluster.json);
-    asking.show(0, || "asking for a snapshot".to_owned());
+    asking.show(0, || "requesting a snapshot".to_owned());
     let at = cluster.serving(environment).await?;
     let admin = cluster
         .patient_admin(environment, SNAPSHOT_TIME_MAX)?
@@ -115,7 +117,7 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     }
     let synced = durable::sync_tree(disk, to).and_then(|()| durable::sync_ancestors(disk, to));
     synced.with_context(|| format!("cannot sync {}", to.display()))?;
-    progress.show(copied, || "checking what was copied".to_owned());
+    progress.show(copied, || "verifying the copy".to_owned());
     let rows = check(disk, to)?;
     progress.clear();
     Ok(Taken { snapshot, rows })
@@ -138,7 +140,7 @@ pub(super) async fn copy(
         let piece = piece_at(at).await?;
         if piece.is_empty() {
             let what = format!("{name} ended after {at} of {bytes} bytes");
-            return Err(Stopped::failed(what, "Begin the backup again.").into());
+            return Err(Stopped::failed(what, "Run the backup again.").into());
         }
         local.write_all_at(&piece, at)?;
         at += piece.len() as u64;
@@ -159,7 +161,11 @@ fn local(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
         [STREAMS_DIRECTORY, stream, segment] if plain(stream) && plain(segment) => {
             Ok(to.join(STREAMS_DIRECTORY).join(stream).join(segment))
         }
-        _ => Err(Stopped::failed(format!("the node named a file {name:?}, which no snapshot has"), "").into()),
+        _ => Err(Stopped::failed(
+            format!("the node listed the file {name:?}, which is not a valid snapshot file name"),
+            "",
+        )
+        .into()),
     }
 }
 
@@ -173,10 +179,10 @@ fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
         None => Ok(sums.rows),
         Some((stream, segment)) => Err(Stopped::failed(
             format!(
-                "the copy of stream {stream} from event {} on is not what the node has",
+                "the copy of stream {stream} from offset {} does not match the node's data",
                 segment.base
             ),
-            "Begin the backup again.",
+            "Run the backup again.",
         )
         .into()),
     }

@@ -108,7 +108,8 @@ impl Command {
                 let made = Authority::make(&name, days(expires)?, now_ms).map_err(refused)?;
                 site.write("ca", &made)?;
                 output::line(format!(
-                    "{0}/ca.crt is for every node and client; keep {0}/ca.key where nobody else reads it: whoever has it is whoever they like",
+                    "distribute {0}/ca.crt to every node and client; keep {0}/ca.key secret, because anyone who \
+                         has it can impersonate any node or client",
                     site.directory.display()
                 ))
             }
@@ -145,7 +146,7 @@ impl NodeArguments {
     fn issue(&self, issue: Issue, now_ms: u64) -> anyhow::Result<String> {
         let NodeArguments { name, site, .. } = self;
         if !machine::manifest::is_name(name) {
-            let why = format!("{name:?} can name no node or gateway: use a-z 0-9 - _, a letter first");
+            let why = format!("{name:?} is not a valid node or gateway name: use a-z 0-9 - _, starting with a letter");
             return Err(Stopped::usage(why, "").into());
         }
         let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
@@ -163,10 +164,10 @@ impl Site {
     fn authority(&self, now_ms: u64) -> Result<Authority, Stopped> {
         let path = |file: &str| self.directory.join(file);
         if !path("ca.key").exists() {
-            let why = format!("{} has no authority's key (ca.key)", self.directory.display());
+            let why = format!("{} does not contain a CA key (ca.key)", self.directory.display());
             return Err(Stopped::usage(
                 why,
-                "Make one with seachange cert create-ca, or name its --directory.",
+                "Create one with seachange cert create-ca, or specify its --directory.",
             ));
         }
         Authority::open(&path("ca.crt"), &path("ca.key"), now_ms).map_err(refused)
@@ -176,7 +177,7 @@ impl Site {
     fn write(&self, name: &str, made: &Made) -> anyhow::Result<()> {
         let is_file_name = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0']);
         if !is_file_name {
-            let why = format!("{name:?} can name no file");
+            let why = format!("{name:?} is not a valid file name");
             return Err(Stopped::usage(why, "Use letters and digits.").into());
         }
         std::fs::create_dir_all(&self.directory)?;
@@ -192,8 +193,8 @@ fn create(path: &Path, text: &str) -> anyhow::Result<()> {
     use std::io::Write;
     let opened = std::fs::File::options().write(true).create_new(true).open(path);
     let mut file = opened.map_err(|error| {
-        let what = format!("{} cannot be made: {error}", path.display());
-        Stopped::usage(what, "Move what is there away first, or name another --directory.")
+        let what = format!("cannot create {}: {error}", path.display());
+        Stopped::usage(what, "Move the existing file away, or specify another --directory.")
     })?;
     file.write_all(text.as_bytes())?;
     Ok(crate::durable_file::sync(&file, path)?)
@@ -209,12 +210,7 @@ fn days(hours: u64) -> Result<u32, Stopped> {
     u32::try_from(days)
         .ok()
         .filter(|days| (1..=most).contains(days))
-        .ok_or_else(|| {
-            Stopped::usage(
-                format!("a certificate is good for 1 to {most} days, and not for {days}"),
-                "",
-            )
-        })
+        .ok_or_else(|| Stopped::usage(format!("the validity period must be 1 to {most} days, not {days}"), ""))
 }
 
 /// A certificate as `cert show --json` prints it.
@@ -270,10 +266,10 @@ fn describe(file: &Path, certificate: &Certificate, now_ms: u64) -> String {
     let left = certificate.expires_ms.saturating_sub(now_ms);
     let until = output::date(certificate.expires_ms);
     let good = match left / DAY_MS {
-        _ if now_ms < certificate.begins_ms => format!("not good before {}", output::date(certificate.begins_ms)),
-        _ if left == 0 => format!("EXPIRED on {until}: make a new one"),
-        days if days < EXPIRES_SOON_DAYS => format!("expires on {until}, in {days} days: make a new one soon"),
-        _ => format!("good until {until}"),
+        _ if now_ms < certificate.begins_ms => format!("not valid before {}", output::date(certificate.begins_ms)),
+        _ if left == 0 => format!("EXPIRED on {until}: create a new one"),
+        days if days < EXPIRES_SOON_DAYS => format!("expires on {until}, in {days} days: create a new one soon"),
+        _ => format!("valid until {until}"),
     };
     let mut rows = vec![
         ("file", file.display().to_string()),

@@ -94,7 +94,7 @@ pub struct StepArguments {
 }
 
 fn change_id(given: &str) -> Result<u64, &'static str> {
-    let not_a_number = "a change has a number, which seachange change list shows";
+    let not_a_number = "a change id is a number; seachange change list shows the ids";
     given.parse().map_err(|_| not_a_number)
 }
 
@@ -134,7 +134,7 @@ async fn without(arguments: WithoutArguments, environment: Environment) -> anyho
     let taken = taken.map_err(explain)?;
     match cluster.json {
         true => output::json(&taken),
-        false => output::line(format!("change {change} goes on without {names}")),
+        false => output::line(format!("change {change} proceeds without {names}")),
     }
 }
 
@@ -149,7 +149,7 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
         return changes.iter().try_for_each(output::json);
     }
     if changes.is_empty() {
-        return output::line("There are no changes yet: `seachange app install DIRECTORY` makes one.");
+        return output::line("There are no changes yet: `seachange app install DIRECTORY` creates one.");
     }
     let mut rows = vec![["change", "of", "stage", "waits for"].map(str::to_owned).to_vec()];
     rows.extend(changes.into_iter().map(|change| {
@@ -247,7 +247,7 @@ fn describe(change: &ChangeRecord, now_ms: u64) -> String {
     )];
     if let Some(index) = change.switch_index {
         lines.push(format!(
-            "switched at index {index}: the new version answers from the next entry on"
+            "switched at index {index}: the new version is active from the next entry"
         ));
     }
     lines.extend(change.reverted.as_ref().map(describe_revert));
@@ -256,15 +256,16 @@ fn describe(change: &ChangeRecord, now_ms: u64) -> String {
             let left = output::time_left(by, now_ms);
             let id = change.id;
             lines.push(format!(
-                "taken back in {left}, unless confirmed: seachange change confirm {id}"
+                "will be reverted in {left} unless confirmed: seachange change confirm {id}"
             ));
         }
         if change.reverts_on_trap {
-            lines.push("taken back at the first command on which only the new version traps".into());
+            lines.push("will be reverted at the first command on which only the new version traps".into());
         }
         if let Some((count, max)) = change.refusals.zip(change.refusals_max) {
             lines.push(format!(
-                "taken back with more than {max} commands refused that the old version would have applied; so far {count}"
+                "will be reverted if the new version refuses more than {max} commands that the old version would \
+                     have applied; so far {count}"
             ));
         }
     }
@@ -273,7 +274,7 @@ fn describe(change: &ChangeRecord, now_ms: u64) -> String {
     }
     for verified in &change.verified {
         lines.push(format!(
-            "node {}: {} stored rows brought into the new shape and back, as of index {}; {} did not come through",
+            "node {}: {} stored rows converted to the new shape and back, as of index {}; {} failed",
             verified.node,
             output::grouped(verified.rows),
             verified.as_of,
@@ -288,7 +289,7 @@ fn describe(change: &ChangeRecord, now_ms: u64) -> String {
 
 /// Formats the parts that all kinds of change have: blockers, readiness and history.
 fn common(blockers: &[Blocker], readiness: &[NodeReadiness], history: &[ChangeEvent]) -> Vec<String> {
-    let waits = blockers.iter().map(|blocker| format!("waits: {}", blocker.what));
+    let waits = blockers.iter().map(|blocker| format!("waiting: {}", blocker.what));
     let ready = readiness.iter().map(|node| {
         let found = match (&node.reason, node.ready) {
             (_, true) => "ready".to_owned(),
@@ -308,7 +309,7 @@ fn common(blockers: &[Blocker], readiness: &[NodeReadiness], history: &[ChangeEv
 fn describe_revert(at: &RevertedAt) -> String {
     let because = at.cause.as_ref().map(|cause| format!(" ({})", cause.code));
     format!(
-        "taken back by itself at index {}, command {}{}: the old version answered from there on",
+        "reverted automatically at index {}, command {}{}: the old version is active from that command on",
         at.index,
         at.command,
         because.unwrap_or_default()
@@ -322,7 +323,8 @@ pub(super) fn describe_rehearsal(rehearsal: &RehearsalRecord) -> Vec<String> {
         (false, false) => "",
     };
     let mut lines = vec![format!(
-        "rehearsal{verdict}: {} commands in {} s; {} came out otherwise, and on {} of them only the new version failed; {} as expected",
+        "rehearsal{verdict}: {} commands in {} s; {} had different results, and on {} of them only the new \
+             version failed; {} differed as expected",
         output::grouped(rehearsal.commands),
         rehearsal.lasted_ms / 1000,
         output::grouped(rehearsal.differed),

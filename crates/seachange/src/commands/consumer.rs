@@ -112,7 +112,7 @@ impl FromStr for Target {
             number => number
                 .parse()
                 .map(Target::At)
-                .map_err(|_| "it is start, end or an offset"),
+                .map_err(|_| "expected start, end or an offset"),
         }
     }
 }
@@ -145,17 +145,9 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
         return consumers.iter().try_for_each(output::json);
     }
     if consumers.is_empty() {
-        return output::line("There are no consumers: `seachange tail STREAM --consumer NAME` makes one.");
+        return output::line("There are no consumers: `seachange tail STREAM --consumer NAME` creates one.");
     }
-    let heading = [
-        "stream",
-        "consumer",
-        "stands at",
-        "lag",
-        "missed",
-        "events",
-        "last commit",
-    ];
+    let heading = ["stream", "consumer", "offset", "lag", "missed", "events", "last commit"];
     let mut rows = vec![heading.map(str::to_owned).to_vec()];
     rows.extend(consumers.iter().map(|consumer| {
         vec![
@@ -196,19 +188,19 @@ async fn show(arguments: NamedArguments, environment: Environment) -> anyhow::Re
         return output::json(&consumer);
     }
     let mut text = format!(
-        "consumer {name} of stream {stream} stands at {}, {} behind the end at {}; last commit {}",
+        "consumer {name} of stream {stream} is at offset {}, {} behind the end at {}; last commit {}",
         output::grouped(consumer.offset),
         output::grouped(consumer.lag),
         output::grouped(consumer.end),
         ago(&consumer, &environment)
     );
     if consumer.event_version.is_some() {
-        text.push_str(&format!("\nit is pinned to {} of events", pinned_to(&consumer)));
+        text.push_str(&format!("\nit is pinned to event {}", pinned_to(&consumer)));
     }
     if consumer.missed > 0 {
         text.push_str(&format!(
-            "\nit MISSED {} events, which were removed before it read them: the stream begins at {}\n  \
-             seachange consumer reset {stream} {name} --to start lets it go on",
+            "\nit MISSED {} events, which were trimmed before it read them: the stream begins at {}\n  to \
+                 continue: seachange consumer reset {stream} {name} --to start",
             output::grouped(consumer.missed),
             output::grouped(consumer.start)
         ));
@@ -259,7 +251,7 @@ async fn put(named: NamedArguments, commit: CommitRequest, environment: &Environ
         return output::json(&committed);
     }
     output::line(format!(
-        "consumer {name} of stream {stream} stands at {}, since index {}",
+        "consumer {name} of stream {stream} is at offset {}, since index {}",
         committed.offset, committed.index
     ))
 }
@@ -275,8 +267,8 @@ async fn pin(named: NamedArguments, event_version: Option<u16>, environment: Env
         return output::json(&pinned);
     }
     let how = match pinned.event_version {
-        Some(version) => format!("gets events of later versions as version {version}"),
-        None => "gets events as they were emitted".to_owned(),
+        Some(version) => format!("receives events of later versions as version {version}"),
+        None => "receives events as they were emitted".to_owned(),
     };
     let index = pinned.index;
     output::line(format!("consumer {name} of stream {stream} {how}, since index {index}"))
@@ -290,7 +282,7 @@ async fn remove(arguments: NamedArguments, environment: Environment) -> anyhow::
         return output::json(&removed);
     }
     output::line(format!(
-        "consumer {name} of stream {stream} is forgotten, at index {}",
+        "consumer {name} of stream {stream} was removed at index {}",
         removed.index
     ))
 }

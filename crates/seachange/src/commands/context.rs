@@ -26,11 +26,12 @@ pub enum Command {
 }
 
 const ADD_HELP: &str = "\
+\
 Example:
   seachange context add production --at 10.0.0.1:7070 --ca certs/ca.crt --token-file admin.token
 
-They are kept in ~/.config/seachange/contexts.toml, with the paths of the files and not what these hold.
---context NAME, or SEACHANGE_CONTEXT, uses one for a single command, and goes before variables. With --at a command goes by none.";
+Contexts are stored in ~/.config/seachange/contexts.toml, with the paths of the credential files, not their contents.
+--context NAME or SEACHANGE_CONTEXT selects one for a single command, and overrides other environment variables. A command with --at uses no context.";
 
 /// Flags of `context add`.
 #[derive(Debug, clap::Args)]
@@ -74,8 +75,8 @@ impl Command {
         match self {
             Command::Add(AddArguments { name, at }) => {
                 if !machine::manifest::is_name(&name) {
-                    let what = format!("{name:?} can name no context");
-                    return Err(Stopped::usage(what, "Use a-z 0-9 - _, a letter first.").into());
+                    let what = format!("{name:?} is not a valid context name");
+                    return Err(Stopped::usage(what, "Use a-z 0-9 - _, starting with a letter.").into());
                 }
                 let whole = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
                 let context = Context {
@@ -88,7 +89,7 @@ impl Command {
                 all.contexts.insert(name.clone(), context);
                 all.save()?;
                 output::line(format!(
-                    "{name} is kept; seachange context use {name} has every command ask it"
+                    "saved context {name}; make it the default with seachange context use {name}"
                 ))
             }
             Command::Use(UseArguments { name }) => {
@@ -98,11 +99,13 @@ impl Command {
                 match &all.current {
                     Some(name) => {
                         if std::env::var_os(AT).is_some_and(|at| !at.is_empty()) {
-                            output::progress(format!("{AT} is set, and goes before it: unset it"));
+                            output::progress(format!("{AT} is set and overrides the context: unset it"));
                         }
-                        output::line(format!("every command asks {name}, unless it says another cluster"))
+                        output::line(format!(
+                            "commands now use context {name}, unless they specify another cluster"
+                        ))
                     }
-                    None => output::line("no context is used any more"),
+                    None => output::line("no context is selected"),
                 }
             }
             Command::List(ListArguments { json: true }) => output::json(&all),
@@ -112,7 +115,7 @@ impl Command {
                 all.contexts.remove(&name);
                 all.current = all.current.filter(|current| *current != name);
                 all.save()?;
-                output::line(format!("{name} is forgotten; its files stay"))
+                output::line(format!("removed context {name}; its credential files were not deleted"))
             }
         }
     }
@@ -128,7 +131,7 @@ fn table(all: &Contexts) -> String {
     });
     let rows: Vec<_> = std::iter::once(heading).chain(rows).collect();
     match all.contexts.is_empty() {
-        true => "there are no contexts: seachange context add makes one".to_owned(),
+        true => "there are no contexts: seachange context add creates one".to_owned(),
         false => output::columns(&rows),
     }
 }

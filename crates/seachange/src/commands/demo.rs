@@ -111,14 +111,14 @@ impl Arguments {
         if wrongs.is_empty() {
             return Ok(());
         }
-        let remedy = "This is a defect of Seachange: please report it, with this output.";
+        let remedy = "This is a bug in Seachange: please report it, with this output.";
         Err(Stopped::failed(wrongs.join("; "), remedy).into())
     }
 }
 
 /// Prints the nodes' addresses, and example commands for the first cluster, which is the one that serves.
 fn say_where(clusters: &[LocalCluster], scene: Scene) {
-    output::progress("\nWhat was started stays up until you press Ctrl-C:");
+    output::progress("\nThe nodes keep running until you press Ctrl-C:");
     for node in clusters.iter().flat_map(LocalCluster::nodes) {
         let pid = node.pid().map_or_else(|| "-".into(), |pid| pid.to_string());
         output::progress(format!("  node {}: HTTP {}, process {pid}", node.name(), node.http()));

@@ -15,11 +15,12 @@ use crate::quantity::seconds_within;
 /// Flags of `doctor`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange doctor --at 127.0.0.1:7070
 
-It looks at every member twice and names for each that needs attention one cause: unreachable, parked, disk space, fsync, apply,
-network, clock, elections or not ready. Exit code 1 when there is one.")]
+Samples every member twice, and reports one cause for each member that needs attention: unreachable, parked, disk space, fsync, apply,
+network, clock, elections or not ready. The exit code is 1 if any member needs attention.")]
 pub struct Arguments {
     /// Seconds between the two samples; the results cover this interval
     #[arg(long, default_value_t = 2, value_name = "SECONDS", value_parser = seconds_within::<0, 600>)]
@@ -47,7 +48,7 @@ impl Arguments {
             return Ok(());
         }
         let what = format!("{} of {} nodes need attention", findings.len(), nodes.len());
-        Err(Stopped::failed(what, "docs/guides/monitoring.md says what to do for each cause.").into())
+        Err(Stopped::failed(what, "docs/guides/monitoring.md explains what to do for each cause.").into())
     }
 }
 
@@ -101,12 +102,12 @@ fn describe(nodes: &[Checked], findings: &[Finding]) -> String {
     );
     let said: Vec<String> = found.chain(remarks).collect();
     let said = match said[..] {
-        [] => "Nothing stands out: no node is past a threshold.".to_owned(),
+        [] => "No problems found: no node exceeds a threshold.".to_owned(),
         [..] => said.join("\n"),
     };
     let table = output::columns(&rows);
     let note = match table.contains('*') {
-        true => "* since the node's start: nothing of it happened between the two looks\n",
+        true => "* measured since the node started, because there was no such activity between the two samples\n",
         false => "",
     };
     // Log time that is ahead of the clocks is not attributed to a node, and resolves itself.

@@ -20,11 +20,12 @@ pub enum Command {
 }
 
 const SKIP_HELP: &str = "\
+\
 Example:
   seachange entry skip 812 --reason 'panics in 0.1.0: issue 96'
 
-For an entry that has stopped the leader twice, so that it stands before it (seachange status says so). A majority must be
-up. A newer binary that does not fail there is the better way: nothing is lost then.";
+Use this for an entry that has crashed the leader twice, so that the leader is parked at it (see seachange status). A majority must be
+running. If a newer binary can apply the entry, upgrade instead: no commands are lost that way.";
 
 /// Flags of `entry skip`.
 #[derive(Debug, clap::Args)]
@@ -74,17 +75,17 @@ async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Res
     {
         let has = match member.reachable {
             true => "has applied",
-            false => "does not answer, and may have applied",
+            false => "is not responding, and may have applied",
         };
         let what = format!(
-            "node {} (binary {}) {has} entry {}: its program does not fail there then, and commands of it may have been \
-             answered",
+            "node {} (binary {}) {has} entry {}: if so, its binary does not fail on the entry, and clients may \
+                 have received replies to its commands",
             member.name,
             member.binary,
             output::grouped(entry)
         );
-        let remedy = "Start the others with that binary. To skip it all the same where the leader's program fails there, and rebuild that \
-             node: --even-if-applied.";
+        let remedy = "Start the other nodes with that binary. To skip the entry anyway because the leader fails on it, and \
+             rebuild that node, add --even-if-applied.";
         return Err(Stopped::failed(what, remedy).into());
     }
     let decided = admin.skip_entry(entry, Some(reason)).await.map_err(explain)?;
@@ -92,7 +93,7 @@ async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Res
         return output::json(&decided);
     }
     output::line(format!(
-        "entry {} is skipped by every node, as entry {} decides; its commands are answered with entry_skipped",
+        "every node skips entry {}, as recorded by entry {}; its commands return entry_skipped",
         output::grouped(entry),
         output::grouped(decided.index)
     ))
@@ -105,7 +106,7 @@ async fn skipped(arguments: SkippedArguments, environment: Environment) -> anyho
         return output::json(&list);
     }
     if list.entries.is_empty() {
-        return output::line("No entry was ever skipped.");
+        return output::line("No entries have been skipped.");
     }
     let heading = ["entry", "decided by", "commands", "bytes' SHA-256", "reason"];
     let mut rows = vec![heading.map(str::to_owned).to_vec()];

@@ -20,13 +20,14 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// Flags of `gateway`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange gateway --to blue:7070,green:7070 --http 127.0.0.1:7000
 
-With a certificate (seachange cert create-gateway) it speaks TLS on both sides. Whoever comes to it with a certificate is known
-behind it once the gateway's own name has the role gateway there: seachange role give gateway NAME.
-It keeps nothing, so several of them behind a load balancer are as good as one.
-`GET /readyz` says whether a cluster serves behind it.")]
+With a certificate (seachange cert create-gateway), the gateway uses TLS on both sides. The cluster accepts the identities of clients
+with certificates once the gateway's own name has the role gateway: seachange role give gateway NAME.
+The gateway is stateless, so several can run behind a load balancer.
+`GET /readyz` reports whether a cluster is serving through it.")]
 pub struct Arguments {
     /// HTTP addresses of nodes; if another cluster has taken over from theirs, it is found through them
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
@@ -51,15 +52,18 @@ impl Arguments {
             .is_some_and(|keeper| keeper.own().is_some_and(|own| own.is_servers));
         let listener = environment.network.bind(&self.http).await;
         let listener = listener.map_err(|error| {
-            let what = format!("cannot listen at {}: {error}", self.http);
-            Stopped::failed(what, "Give another port (--http).")
+            let what = format!("cannot listen on {}: {error}", self.http);
+            Stopped::failed(what, "Specify another port with --http.")
         })?;
         let at = listener.local_addr();
         let is_closed = !at.ip().is_loopback() && !self.insecure_network;
         if is_closed && !speaks {
-            let what = format!("{at} is open to other machines, and without TLS everybody reads what is passed on");
-            let remedy =
-                "Give it a certificate (seachange cert create-gateway), listen on loopback, or say --insecure-network.";
+            let what = format!(
+                "{at} is reachable from other machines, and without TLS anyone on the network can read the forwarded \
+                 traffic"
+            );
+            let remedy = "Give the gateway a certificate (seachange cert create-gateway), listen on loopback, or pass \
+                     --insecure-network.";
             return Err(Stopped::usage(what, remedy).into());
         }
         // The gateway's own requests use its token. Forwarded requests carry only the client's credentials.
@@ -82,7 +86,7 @@ impl Arguments {
             ..EdgeOptions::default()
         };
         let edge = Edge::serve(environment.clone(), listener, Arc::new(gateway), options);
-        output::line(format!("passing requests on from {at}"))?;
+        output::line(format!("forwarding requests from {at}"))?;
         interrupted().await?;
         edge.drain(DRAIN_MAX).await;
         Ok(())

@@ -63,7 +63,7 @@ impl Command {
                 match cluster.json {
                     true => output::json(&decided),
                     false => output::line(format!(
-                        "level {} is held: let it go with seachange level release",
+                        "level {} is held: release it with seachange level release",
                         decided.level
                     )),
                 }
@@ -72,7 +72,7 @@ impl Command {
                 let decided = cluster.admin(&environment)?.release_level().await.map_err(explain)?;
                 match cluster.json {
                     true => output::json(&decided),
-                    false => output::line("the level is held no longer"),
+                    false => output::line("the level is no longer held"),
                 }
             }
         }
@@ -99,12 +99,13 @@ async fn raise(arguments: RaiseArguments, environment: &Environment) -> anyhow::
     match (cluster.json, dry_run) {
         (true, _) => output::json(&decided),
         (false, true) => output::line(format!(
-            "level {} would count from the next entry on, and binaries that do not know it could no longer start; nothing was done",
+            "level {} would apply from the next entry on, and binaries that do not support it could no longer \
+                 start; nothing was done",
             decided.level
         )),
         (false, false) => {
             let (level, index) = (decided.level, output::grouped(decided.index));
-            output::line(format!("level {level} is switched on by entry {index}"))?;
+            output::line(format!("level {level} was enabled by entry {index}"))?;
             // The raise has succeeded, so a failure to look up the next level is not an error.
             match admin.level().await.ok().and_then(|info| info.next) {
                 Some(next) if next.blockers.is_empty() => output::line(format!(
@@ -125,7 +126,7 @@ fn describe(info: &LevelInfo) -> String {
         format!("  raised from {} to {} by entry {index}", raised.from, raised.to)
     });
     lines.extend(raised);
-    let heading = ["node", "binary", "knows levels up to"].map(str::to_owned).to_vec();
+    let heading = ["node", "binary", "supports levels up to"].map(str::to_owned).to_vec();
     let nodes = info
         .nodes
         .iter()
@@ -136,13 +137,14 @@ fn describe(info: &LevelInfo) -> String {
     lines.extend(table.lines().map(str::to_owned));
     lines.push(String::new());
     match &info.next {
-        None => lines.push("There is no higher level that a member knows.".to_owned()),
+        None => lines.push("No member supports a higher level.".to_owned()),
         Some(next) if next.blockers.is_empty() => lines.push(format!(
-            "Level {} can come: seachange level raise. It is enabled automatically ten minutes after it became possible.",
+            "Level {} is available: seachange level raise. It is enabled automatically ten minutes after it \
+                 became available.",
             next.level
         )),
         Some(next) => {
-            lines.push(format!("Level {} waits:", next.level));
+            lines.push(format!("Level {} is blocked:", next.level));
             lines.extend(next.blockers.iter().map(|blocker| format!("- {}", blocker.what)));
         }
     }

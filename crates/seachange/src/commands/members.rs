@@ -150,7 +150,7 @@ impl Command {
             Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
             Command::Add(AddArguments { name, flags }) if flags.join_first => {
                 if address_of(&name).is_none() {
-                    let remedy = format!("Say where its peers will reach it: {name}=HOST:PORT.");
+                    let remedy = format!("Specify its peer address: {name}=HOST:PORT.");
                     return Err(Stopped::usage(format!("{name:?} has no address"), remedy).into());
                 }
                 let with = |members: Vec<Member>| {
@@ -162,9 +162,13 @@ impl Command {
             }
             Command::Add(AddArguments { name, flags }) => {
                 if flags.dry_run || flags.one_step || address_of(&name).is_some() {
-                    let remedy = "Start the node, and it votes once it has the data. To have it vote before: --join-first, with \
-                                  NAME=HOST:PORT.";
-                    return Err(Stopped::usage("nothing is planned for a member that joins by itself", remedy).into());
+                    let remedy = "Start the node, and it becomes a voter once it has caught up. To make it a voter before \
+                         that, use --join-first with NAME=HOST:PORT.";
+                    return Err(Stopped::usage(
+                        "--dry-run, --one-step and NAME=HOST:PORT require --join-first when adding a member",
+                        remedy,
+                    )
+                    .into());
                 }
                 add(&name, &flags.cluster, &environment).await
             }
@@ -221,9 +225,9 @@ fn one<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, Stopped> {
     let remedy = "seachange members list shows names and ids";
     match found[..] {
         [one] => Ok(one),
-        [] => Err(Stopped::failed(format!("no member is called {name:?}"), remedy)),
+        [] => Err(Stopped::failed(format!("no member is named {name:?}"), remedy)),
         _ => Err(Stopped::failed(
-            format!("{} members are called {name:?}: give the id", found.len()),
+            format!("{} members are named {name:?}: specify the id", found.len()),
             remedy,
         )),
     }
@@ -246,8 +250,8 @@ fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, S
         Some(_) => new.to_owned(),
         None => match one(members, new)? {
             comes if comes.voter => {
-                let remedy = format!("To have one voter less: seachange members remove {old}.");
-                return Err(Stopped::failed(format!("{new} votes already"), remedy));
+                let remedy = format!("To only remove the old voter, run: seachange members remove {old}.");
+                return Err(Stopped::failed(format!("{new} is already a voter"), remedy));
             }
             comes => comes.node.to_string(),
         },
@@ -262,10 +266,11 @@ fn address_of(voter: &str) -> Option<(&str, &str)> {
 
 fn come_first(old: &str) -> Stopped {
     Stopped::usage(
-        format!("nobody is named that comes in the place of {old:?}"),
+        format!("no replacement for {old:?} was specified"),
         format!(
-            "If {old} is gone, start a node under its name on an empty directory: seachange serve --name {old} --join HOST:PORT; it \
-             takes the place by itself. Otherwise start one under another name, and name it here."
+            "If {old} is lost, start a node with its name in an empty directory: seachange serve --name {old} \
+                 --join HOST:PORT; it replaces the old member automatically. Otherwise, start a node with another \
+                 name, and specify that name here."
         ),
     )
 }
@@ -304,9 +309,9 @@ fn remark(member: &Member) -> String {
     let lacks = lacks.map(|bytes| {
         let soon = member.caught_up_in_seconds.filter(|seconds| *seconds > 0);
         let soon = soon.map_or_else(String::new, |seconds| format!(", about {seconds} s"));
-        format!("lacks {}{soon}", crate::doctor::bytes(bytes as f64))
+        format!("behind by {}{soon}", crate::doctor::bytes(bytes as f64))
     });
-    let is = [(member.leader, "leads"), (member.drained, "is about to be stopped")];
+    let is = [(member.leader, "leader"), (member.drained, "drained")];
     let is = is.into_iter().filter(|(is, _)| *is).map(|(_, what)| what.to_owned());
     is.chain(lacks).collect::<Vec<_>>().join(", ")
 }
@@ -327,12 +332,12 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
     let is_there = |list: &MemberList| list.members.iter().any(|member| member.name == name && member.voter);
     if is_there(&list) {
         let remedy =
-            format!("If it is gone, start it on an empty directory: seachange serve --name {name} --join HOST:PORT");
-        return Err(Stopped::failed(format!("a member called {name:?} votes already"), remedy).into());
+            format!("If it is lost, start it in an empty directory: seachange serve --name {name} --join HOST:PORT");
+        return Err(Stopped::failed(format!("a member named {name:?} is already a voter"), remedy).into());
     }
     if let Some(learner) = list.members.iter().find(|member| member.name == name && member.learner) {
-        let what = format!("{name}, node {}, follows without a vote", learner.node);
-        return Err(Stopped::failed(what, format!("To have it vote: seachange members promote {name}.")).into());
+        let what = format!("{name}, node {}, is a learner", learner.node);
+        return Err(Stopped::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
     }
     let to_join = list
         .members
@@ -342,13 +347,13 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
     if let Some(member) = to_join.filter(|_| !list.members.iter().any(|member| member.name == name)) {
         let peer = &member.peer_address;
         output::line(format!(
-            "on the new machine run: seachange serve --name {name} --join {peer}\nwaiting until it votes"
+            "on the new machine run: seachange serve --name {name} --join {peer}\nwaiting until it is a voter"
         ))?;
     }
     while !is_there(&admin.members().await.map_err(explain)?) {
         environment.sleep(LOOK_AGAIN).await;
     }
-    output::line(format!("{name} votes"))
+    output::line(format!("{name} is a voter"))
 }
 
 async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
@@ -361,12 +366,16 @@ async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> 
     for _ in 0..LOOKS {
         let list = admin.members().await.map_err(explain)?;
         if one(&list.members, name)?.leader {
-            return output::line(format!("{name} leads"));
+            return output::line(format!("{name} is the leader"));
         }
         environment.sleep(LOOK_AGAIN).await;
     }
-    let what = format!("{name} does not lead, though it was asked to");
-    Err(Stopped::failed(what, "Is it up, and has it caught up? seachange status shows that.").into())
+    let what = format!("{name} did not become the leader");
+    Err(Stopped::failed(
+        what,
+        "Check with seachange status that it is running and has caught up.",
+    )
+    .into())
 }
 
 async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
@@ -380,7 +389,7 @@ async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Envir
     };
     if !is {
         set_drained(false).await?;
-        return output::line(format!("{name} stays"));
+        return output::line(format!("{name} is no longer drained"));
     }
     let before = admin.members().await.map_err(explain)?.members;
     set_drained(true).await?;
@@ -405,7 +414,7 @@ fn drained_message(name: &str, members: &[Member]) -> String {
              you stop it"
         );
     }
-    format!("{name} can be stopped; once it has started again it serves as before")
+    format!("{name} can be stopped; it serves again after it restarts")
 }
 
 async fn change(
@@ -443,22 +452,23 @@ async fn change(
     };
     let change = ended(&admin, environment, id).await?;
     if change.stage == Stage::Aborted {
-        let what = format!("change {id}, {}, was given up: nothing has changed", change.subject);
-        return Err(Stopped::failed(what, format!("seachange change show {id} says why.")).into());
+        let what = format!("change {id}, {}, was aborted: nothing has changed", change.subject);
+        return Err(Stopped::failed(what, format!("seachange change show {id} shows why.")).into());
     }
     if cluster.json {
         return output::json(&change);
     }
     let goes_on = match change.stage.is_final() {
         true => String::new(),
-        false => format!("; it goes on by itself: seachange change show {id}"),
+        false => format!("; it continues in the background: seachange change show {id}"),
     };
     output::line(format!("change {id}: {}, {}{goes_on}", change.subject, change.stage))?;
     let known = members.iter().find(|member| member.leader).or(members.first());
     for (name, address) in asked.voters.iter().filter_map(|voter| address_of(voter)) {
         let join = known.map_or("HOST:PORT", |member| &member.peer_address);
         output::line(format!(
-            "{name} votes, and counts as failed until it has the data: seachange serve --name {name} --peer {address} --join {join}"
+            "{name} is a voter, and counts as failed until it has caught up: seachange serve --name {name} \
+                 --peer {address} --join {join}"
         ))?;
     }
     Ok(())
@@ -473,7 +483,7 @@ async fn ended(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Res
         if let Some(change) = found.filter(|change| change.stage.is_final() || looks >= LOOKS) {
             return Ok(change);
         }
-        anyhow::ensure!(looks <= LOOKS, "change {id} is not shown: see seachange change list");
+        anyhow::ensure!(looks <= LOOKS, "change {id} was not found: see seachange change list");
         looks += 1;
         environment.sleep(LOOK_AGAIN).await;
     }

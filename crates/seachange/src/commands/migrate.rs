@@ -63,14 +63,15 @@ pub enum Command {
 /// Flags of `migrate start`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Examples:
   seachange migrate start --from blue:7070 --app ledger --follow
   seachange migrate start --from blue:7070 --app ledger --table accounts --as-command import
   seachange migrate start --from accounts.csv --app ledger --table accounts --key id
   seachange migrate start --from etcd://127.0.0.1:2379/accounts/ --app ledger --table accounts
 
---at names the cluster that takes the rows. Both have the application; collections of documents are made. Started again, it copies
-nothing twice. On Ctrl-C it goes on: `seachange migrate show`.")]
+--at specifies the target cluster. The application must be installed in both clusters; document collections are created automatically.
+A repeated migration copies nothing twice. After Ctrl-C the migration continues: see `seachange migrate show`.")]
 pub struct StartArguments {
     /// Source: HTTP addresses of another cluster's nodes, a file of rows, or etcd as etcd://HOST:PORT/PREFIX
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]")]
@@ -201,7 +202,7 @@ impl Command {
                     .collect();
                 match found.is_empty() {
                     true if id.is_some() => Err(unknown(id.unwrap_or_default()).into()),
-                    true if !cluster.json => output::line("No rows have come from another cluster."),
+                    true if !cluster.json => output::line("There are no migrations."),
                     _ => found.iter().try_for_each(|one| show(one, &cluster)),
                 }
             }
@@ -278,7 +279,7 @@ impl StartArguments {
             return estimate::run(&there, &self).await;
         }
         if let Some(name) = self.from.iter().find(|one| source.is_none() && !one.contains(':')) {
-            let remedy = "Another cluster is HOST:PORT, etcd is etcd://HOST:PORT/PREFIX.";
+            let remedy = "Specify another cluster as HOST:PORT, and etcd as etcd://HOST:PORT/PREFIX.";
             return Err(Stopped::failed(format!("there is no file {name}"), remedy).into());
         }
         if self.transform.is_some() {
@@ -304,7 +305,7 @@ impl StartArguments {
         };
         let from = self.from.iter().map(|one| address(one)).collect::<Result<_, _>>();
         let asked = MigrationRequest {
-            from: from.map_err(|why| Stopped::usage(format!("--from is refused: {why}"), ""))?,
+            from: from.map_err(|why| Stopped::usage(format!("invalid --from: {why}"), ""))?,
             application: self.app.clone(),
             tables: self.tables.iter().map(table).collect(),
             follow: self.follow,
@@ -338,20 +339,21 @@ fn judge(ended: &MigrationRecord) -> anyhow::Result<()> {
     let id = ended.id;
     let stuck = ended.tables.iter().any(|table| table.stuck.is_some());
     if ended.stage == Stage::Aborted {
-        let remedy = "What has come stays. Started again, it writes only what has changed since.";
-        return Err(Stopped::failed("it was stopped before all rows had come", remedy).into());
+        let remedy =
+            "The copied rows are kept. If you start the migration again, it writes only the rows that have changed.";
+        return Err(Stopped::failed("the migration was stopped before all rows were copied", remedy).into());
     }
     match &ended.trouble {
         _ if stuck => {
-            let remedy = format!(
-                "Mend what is wrong and go on with `seachange migrate resume {id}`, or leave the row out with --skip."
-            );
-            Err(Stopped::failed("a row cannot be taken, and the next ones wait for it", remedy).into())
+            let remedy =
+                format!("Fix the problem and run `seachange migrate resume {id}`, or skip the row with --skip.");
+            Err(Stopped::failed("a row cannot be imported, and blocks the following rows", remedy).into())
         }
         Some(trouble) => {
-            let remedy =
-                format!("It is tried again and again: `seachange migrate show {id}`, or `stop {id}` to give it up.");
-            Err(Stopped::failed(format!("no rows come: {trouble}"), remedy).into())
+            let remedy = format!(
+                "The migration keeps retrying: see `seachange migrate show {id}`, or cancel it with `stop {id}`."
+            );
+            Err(Stopped::failed(format!("no rows are being copied: {trouble}"), remedy).into())
         }
         None => Ok(()),
     }
@@ -380,17 +382,17 @@ fn show(one: &MigrationRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
         return output::json(one);
     }
     let state = match one.stage {
-        _ if one.tables.iter().any(|table| table.stuck.is_some()) => "WAITS for a row that cannot be taken",
+        _ if one.tables.iter().any(|table| table.stuck.is_some()) => "BLOCKED by a row that cannot be imported",
         Stage::Preparing if one.paused => "paused",
         Stage::Preparing => "copying",
-        Stage::Ready if one.paused => "paused; changes wait there",
-        Stage::Ready => "all rows are here; changes come as they happen",
+        Stage::Ready if one.paused => "paused; changes are pending at the source",
+        Stage::Ready => "all rows are copied; following changes",
         Stage::Finalized => "done",
         Stage::Aborted => "stopped",
         Stage::Switched | Stage::Reverted => one.stage.name(),
     };
     let from = match one.from.is_empty() {
-        true => "rows that were sent".to_owned(),
+        true => "uploaded rows".to_owned(),
         false => format!("cluster {} ({})", one.cluster, one.from.join(", ")),
     };
     output::line(format!(
@@ -415,7 +417,7 @@ fn describe(table: &MigrationTableRecord) -> String {
     let counts = BTreeMap::from([
         (1, ("written", table.written)),
         (2, ("deleted", table.deleted)),
-        (3, ("left out", table.left_out)),
+        (3, ("skipped", table.left_out)),
     ]);
     let counts = counts.values().filter(|(_, count)| *count > 0);
     let counts: String = counts
@@ -423,9 +425,14 @@ fn describe(table: &MigrationTableRecord) -> String {
         .collect();
     // Uploaded rows have no source index.
     let reached = table.reached.filter(|reached| *reached > 0);
-    let reached = reached.map(|index| format!(", as of entry {index} there"));
+    let reached = reached.map(|index| format!(", as of source entry {index}"));
     let stuck = table.stuck.as_ref();
-    let stuck = stuck.map(|why| format!("\n    waits for a row that cannot be taken: {}", output::one_line(why)));
+    let stuck = stuck.map(|why| {
+        format!(
+            "\n    blocked by a row that cannot be imported: {}",
+            output::one_line(why)
+        )
+    });
     format!(
         "  {name}: {} read{counts}{}{}",
         output::grouped(table.read),

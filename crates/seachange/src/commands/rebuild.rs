@@ -12,10 +12,11 @@ use crate::output;
 /// Flags of `rebuild`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange rebuild --data ./b
 
-For a node whose log is damaged: it says so and does not start. Damage to its state or its streams it mends by itself.")]
+Use this for a node that reports a corrupt log and does not start. A node repairs corrupt state or streams automatically.")]
 pub struct Arguments {
     /// Data directory of the node, which must be stopped
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
@@ -37,7 +38,7 @@ impl Arguments {
             return output::json(&json!({"data": self.data, "rebuild": true}));
         }
         output::line(format!(
-            "the node in {} will take everything from the other members when it is started next",
+            "the node in {} will rebuild its data from the other members at its next start",
             self.data.display()
         ))
     }

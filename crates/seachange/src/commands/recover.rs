@@ -26,11 +26,12 @@ pub enum Command {
     Collect(CollectArguments),
     /// Choose the survivor to recover from, and show what may be lost
     #[command(after_help = "\
+\
 Example:
   seachange recover plan a.json --destroyed b --destroyed c > plan.json
 
-Give what `recover collect` told of every survivor, and name every other voter as destroyed. Those must never run again, or be cut off
-for good: a majority of them that lives on elsewhere goes on taking commands.")]
+Pass the output of `recover collect` for every survivor, and name every other voter as destroyed. Destroyed members must never run again,
+or must be permanently isolated: if a majority of them still runs elsewhere, it keeps accepting commands.")]
     Plan(PlanArguments),
     /// Apply a plan to the survivor's data directory; then start the survivor
     #[command(after_help = "Example:\n  seachange recover apply plan.json --data ./a")]
@@ -102,8 +103,9 @@ impl Command {
                     output::progress(warning);
                 }
                 output::line(format!(
-                    "{} is the only voter from entry {index} on. Start it: seachange serve --data {}\nThen start the other survivors as \
-                     they are, and a new node for each that is gone: seachange serve --join HOST:PORT",
+                    "{} is the only voter from entry {index} on. Start it: seachange serve --data {}\nThen start \
+                         the other survivors unchanged, and a new node for each lost member: seachange serve --join \
+                         HOST:PORT",
                     plan.survivor.name,
                     data.display()
                 ))
@@ -125,8 +127,8 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     let refused = |error: serde_json::Error| {
-        let remedy = "Give files that `recover collect` and `recover plan` have written.";
-        Stopped::failed(format!("{} is refused: {error}", path.display()), remedy)
+        let remedy = "Use files that were written by `recover collect` and `recover plan`.";
+        Stopped::failed(format!("{} is invalid: {error}", path.display()), remedy)
     };
     Ok(serde_json::from_str(text).map_err(refused)?)
 }

@@ -86,6 +86,7 @@ pub struct Arguments {
 }
 
 const AFTER_HELP: &str = "\
+\
 Examples:
   seachange replay --data ./copy
   seachange replay --from http://127.0.0.1:7070 --keep ./copy
@@ -93,12 +94,12 @@ Examples:
   seachange replay --data ./copy --at-index 5000 --use apps/ledger-2 --diff
   seachange replay --data ./copy --from-index 5000 --to-index 6000 --record ./monday.recording
 
-The same log from the same start gives the same state: replay says for each digest that lies here (in the log, in
-snapshots, in the node's own checkpoint, as a running node said) whether it came to the same one, and ends with exit code
-1 if not. Only entries that are known to be committed are applied.
+The same log and starting state produce the same state. Replay compares its result with every available digest (in the
+log, in snapshots, in the node's own checkpoint, and reported by a running node), and exits with code 1 if any differs.
+Only entries that are known to be committed are applied.
 
---from copies what it takes: the newest state from before --from-index, else the oldest that the node has, and the log from
-there on. The node serves on. A copy holds payloads and documents.";
+--from copies only what is needed: the newest state before --from-index, or else the node's oldest state, and the log
+after it. The node continues to serve. A copy contains payloads and documents.";
 
 /// Returns the parser for a log index.
 fn entry() -> clap::builder::RangedU64ValueParser {
@@ -118,7 +119,7 @@ fn table(text: &str) -> Result<Table, String> {
             application: application.to_owned(),
             table: table.to_owned(),
         }),
-        Some(_) | None => Err("give application and table, as in ledger/accounts".to_owned()),
+        Some(_) | None => Err("expected APP/TABLE, as in ledger/accounts".to_owned()),
     }
 }
 
@@ -211,7 +212,7 @@ impl Arguments {
                 unless_interrupted(self.replay_copy(&address, &environment)).await
             }
             (None, Some(data)) => self.replay(data, &environment),
-            (None, None) => Err(Stopped::usage("give --data or --from", "").into()),
+            (None, None) => Err(Stopped::usage("specify --data or --from", "").into()),
         }
     }
 
@@ -286,17 +287,17 @@ impl Arguments {
         let ends = [self.at_index, self.to_index];
         let backwards = |end: &u64| self.from_index.is_some_and(|from| from > *end);
         if ends.iter().flatten().any(backwards) {
-            let what = "--from-index names an entry behind the last one that is to be applied";
-            return Err(Stopped::usage(what, "Give them the other way round.").into());
+            let what = "--from-index is after the last entry to apply";
+            return Err(Stopped::usage(what, "Swap the two indexes.").into());
         }
         match (self.at_index, self.to_index, &self.package) {
             (Some(_), Some(_), None) => {
-                let what = "--at-index stops at an entry already";
-                Err(Stopped::usage(what, "Leave out --to-index, or try a version from there on with --use.").into())
+                let what = "--at-index already specifies the last entry";
+                Err(Stopped::usage(what, "Omit --to-index, or try a version from that entry on with --use.").into())
             }
             (Some(at), Some(to), Some(_)) if to <= at => {
-                let what = "--to-index names no entry behind --at-index";
-                let remedy = "The version given with --use answers from the entry after --at-index on.";
+                let what = "--to-index must be after --at-index";
+                let remedy = "The version given with --use is active from the entry after --at-index.";
                 Err(Stopped::usage(what, remedy).into())
             }
             _ => Ok(()),
@@ -400,7 +401,7 @@ impl Arguments {
 
     fn say_more(&self) -> anyhow::Result<()> {
         output::progress(format!(
-            "There are more rows than these {}: --limit gives more.",
+            "Only the first {} rows are shown: raise --limit to see more.",
             self.limit
         ));
         Ok(())
@@ -416,13 +417,13 @@ fn seconds(environment: &Environment, begun: Moment) -> f64 {
 fn conclude(tally: &Tally) -> anyhow::Result<()> {
     let Some(first) = &tally.unequal else { return Ok(()) };
     let what = format!(
-        "replay does not come to what production came to: {} of {} digests differ, the first {first}",
+        "replay does not match production: {} of {} digests differ, the first {first}",
         tally.unequal_count,
         tally.unequal_count + tally.equal
     );
-    let remedy = "Replay the data of another member as well: where that one agrees with itself, this node's data is wrong, and \
-                  `seachange rebuild` takes it anew. Where no member's agrees, the binary or the application is not the one \
-                  that ran.";
+    let remedy = "Replay the data of another member too. If its digests match, this node's data is wrong, and `seachange \
+         rebuild` replaces it. If no member's digests match, the binary or the application differs from the one that \
+         ran.";
     Err(Stopped::failed(what, remedy).coded("replay_differs").into())
 }
 
@@ -433,19 +434,19 @@ pub fn explain(error: &Error) -> Stopped {
         Error::NoNode(_) => ("no_node", ""),
         Error::TooOld { .. } => (
             "too_old",
-            "Ask for a later entry, or replay a copy that was made earlier.",
+            "Specify a later entry, or replay a copy that was made earlier.",
         ),
         Error::NoStart(_) => ("too_old", ""),
         Error::NotCommitted { .. } => (
             "not_committed",
-            "Ask for an earlier entry, or replay the data of a member that knows more.",
+            "Specify an earlier entry, or replay the data of a member that is more up to date.",
         ),
         Error::Damaged { whose, .. } => ("unreadable", instead(*whose)),
         Error::Unreadable(_) => ("unreadable", ""),
-        Error::Copy(_) | Error::NotWhole { .. } => ("copy_failed", "Copy it again, or off another member."),
+        Error::Copy(_) | Error::NotWhole { .. } => ("copy_failed", "Copy the data again, or from another member."),
         Error::CopyDisk(_) => (
             "copy_failed",
-            "Make room, or name another directory: with --keep, or for a copy that is not kept with TMPDIR.",
+            "Free some disk space, or use another directory: with --keep, or with TMPDIR for a temporary copy.",
         ),
         Error::Stopped { .. } => ("replay_stopped", ""),
         Error::Refused { .. } => ("version_refused", ""),
@@ -457,16 +458,16 @@ pub fn explain(error: &Error) -> Stopped {
 fn instead(source: Source) -> &'static str {
     match source {
         Source::Node => {
-            "Replay the data of another member, or copy off one that runs: seachange replay --from URL. What is damaged here \
-             the node mends itself when it starts, or says what to do."
+            "Replay the data of another member, or copy from a running one: seachange replay --from URL. When \
+                 this node starts, it repairs the corruption or reports what to do."
         }
         Source::Copy => {
-            "The copy cannot be mended, and no node needs it: remove it, and copy anew with seachange replay --from URL \
-             --keep DIRECTORY."
+            "The copy cannot be repaired, and no node needs it: remove it, and copy again with seachange replay \
+                 --from URL --keep DIRECTORY."
         }
         Source::Recording => {
-            "A recording cannot be mended: make it anew with seachange replay --data DIRECTORY --from-index A --to-index B \
-             --record FILE."
+            "A recording cannot be repaired: create it again with seachange replay --data DIRECTORY --from-index \
+                 A --to-index B --record FILE."
         }
     }
 }

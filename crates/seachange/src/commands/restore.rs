@@ -23,10 +23,14 @@ use crate::{confirmation, output};
 Example:
   seachange restore --from ./backup --data ./restored
 
-Its first node is then started with: seachange serve --data ./restored
-The restored cluster has an id of its own, so that nodes of the old one cannot mix with it. Further nodes join it as any
-cluster: seachange serve --join HOST:PORT.
-It takes no tokens of the old one: seachange access begin makes an administrator's. Roles stay, and certificates are taken.
+Then start the first node with: seachange serve --data ./restored
+
+The restored cluster has a new id, so nodes of the old cluster cannot mix with it. Add more nodes in the usual way:
+seachange serve --join HOST:PORT.
+
+The old cluster's tokens are not accepted. Run seachange access begin to create an administrator token. Roles are restored, and
+certificates are still accepted.
+
 The settings of seachange tls require, trust and distrust are restored, unless you pass --reset-tls.
 Security settings that would be dropped are listed first. On a terminal, you are asked to confirm.")]
 pub struct Arguments {

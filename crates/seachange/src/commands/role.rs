@@ -34,20 +34,20 @@ const SET_HELP: &str = "\
 Example:
   seachange role set clerk --grant 'send ledger transfer'
 
-A grant is a right and the names that it is for, with a star at the end for all that begin so:
-  see                          status, applications, changes, settings; whoever has any right has this
-  read APP TABLE               rows of tables
-  query APP QUERY              queries
-  send APP COMMAND             commands
-  send documents write.NAME    write to one collection; piece.NAME uploads files, clear.NAME deletes all
-  follow STREAM                events of streams, records of topics
-  consume STREAM CONSUMER      consumers of streams and groups of topics, which it moves
+A grant is a permission followed by the names it applies to. A trailing * matches all names with that prefix:
+  see                          view status, applications, changes and settings; implied by any other permission
+  read APP TABLE               read rows of tables
+  query APP QUERY              run queries
+  send APP COMMAND             send commands
+  send documents write.NAME    write to one collection; piece.NAME uploads files, clear.NAME deletes all documents
+  follow STREAM                read events of streams and records of topics
+  consume STREAM CONSUMER      move the positions of stream consumers and consumer groups
   produce TOPIC                write to plain topics
-  create TOPIC                 create them
-  manage TOPIC                 configure, trim and delete them
+  create TOPIC                 create plain topics
+  manage TOPIC                 configure, trim and delete plain topics
   change APP                   install, upgrade and remove applications
-  operate                      members, level, settings, backups, migrations
-  administer                   say who may do what, and read who did";
+  operate                      manage members, the level, settings, backups and migrations
+  administer                   manage access control and read the audit log";
 
 /// Flags of `role list`.
 #[derive(Debug, clap::Args)]
@@ -131,7 +131,7 @@ impl Command {
             }
             Command::Remove(RemoveArguments { role, cluster }) => {
                 let removed = cluster.admin(&environment)?.remove_role(&role).await;
-                (cluster, removed, format!("there is no role {role} any more"))
+                (cluster, removed, format!("removed the role {role}"))
             }
             Command::Give(HolderArguments { role, holder, cluster }) => {
                 let given = cluster.admin(&environment)?.give_role(&role, &holder, true).await;
@@ -139,11 +139,7 @@ impl Command {
             }
             Command::Take(HolderArguments { role, holder, cluster }) => {
                 let taken = cluster.admin(&environment)?.give_role(&role, &holder, false).await;
-                (
-                    cluster,
-                    taken,
-                    format!("{holder} does not have the role {role} any more"),
-                )
+                (cluster, taken, format!("{holder} no longer has the role {role}"))
             }
         };
         let changed = changed.map_err(explain)?;
@@ -189,7 +185,12 @@ async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::
         }
         _ => {
             let why = format!("no: none of the roles of {principal} grants `{right}`");
-            Err(Stopped::new(Exit::Failed, why, "seachange role list shows what they grant.").into())
+            Err(Stopped::new(
+                Exit::Failed,
+                why,
+                "Run `seachange role list` to see what each role grants.",
+            )
+            .into())
         }
     }
 }

@@ -33,8 +33,8 @@ Examples:
   seachange roll --restart 'ssh {host} systemctl restart seachange'
   seachange roll --dry-run
 
-Followers come first, the leader last. Before each restart all must be well (seachange status --check). It stops at the first trouble
-and says how to go on.")]
+Followers are restarted first, and the leader last. Before each restart, the cluster must be healthy (seachange status --check).
+The command stops at the first problem and prints how to resume.")]
 pub struct Arguments {
     /// Shell command that restarts a node; {host}, {name} and {http} are replaced with the node's values. If omitted,
     /// wait for you to restart each node
@@ -85,8 +85,8 @@ impl Arguments {
         if voters > 2 || self.allow_outage {
             return Ok(());
         }
-        let what = format!("with {voters} of its voters, the cluster takes no commands while one restarts");
-        Err(Stopped::failed(what, "Add voters first, or say --allow-outage."))
+        let what = format!("the cluster has too few voters ({voters}) to accept commands while one of them restarts");
+        Err(Stopped::failed(what, "Add voters first, or pass --allow-outage."))
     }
 }
 
@@ -108,7 +108,10 @@ impl Roll {
             left.sort_by_key(|member| (member.leader, member.node));
             let Some(member) = left.first() else {
                 self.show(None).await;
-                return self.say("every node was restarted, and all is well", json!({"done": true}));
+                return self.say(
+                    "all nodes were restarted, and the cluster is healthy",
+                    json!({"done": true}),
+                );
             };
             self.restart(member, left.len() - 1).await?;
             pending.remove(&member.node);
@@ -135,7 +138,7 @@ impl Roll {
     async fn show(&self, since_ms: Option<u64>) {
         let name = Setting::RollingSince.name();
         if let Err(error) = self.admin.change_setting(name, since_ms).await {
-            tracing::debug!(%error, "status does not show this roll");
+            tracing::debug!(%error, "cannot record the rolling restart for `seachange status`");
         }
     }
 
@@ -148,7 +151,7 @@ impl Roll {
                 continue;
             }
             let command = self.command_for(member)?;
-            let how = command.as_deref().unwrap_or("restart it when roll names it");
+            let how = command.as_deref().unwrap_or("restart it manually when prompted");
             let text = format!("{} ({}): {how}", member.name, member.http_address);
             self.say(
                 &text,
@@ -157,7 +160,10 @@ impl Roll {
         }
         match wrongs.is_empty() {
             true => Ok(()),
-            false => Err(anyhow::anyhow!("it would not begin: {}", wrongs.join("; "))),
+            false => Err(anyhow::anyhow!(
+                "the rolling restart would not start: {}",
+                wrongs.join("; ")
+            )),
         }
     }
 
@@ -173,8 +179,11 @@ impl Roll {
                 // A separate process group keeps Ctrl-C from reaching the restart command. This program exits after the
                 // command finishes.
                 let status = Command::new("sh").args(["-c", &command]).process_group(0).status();
-                let status = status.context("there is no shell (sh)")?;
-                anyhow::ensure!(status.success(), "what restarts {name} failed ({status}): {command}");
+                let status = status.context("cannot run the shell (sh)")?;
+                anyhow::ensure!(
+                    status.success(),
+                    "the restart command for {name} failed ({status}): {command}"
+                );
             }
             None => self.say(
                 &format!("restart {name} ({http_address}) now; {left} left"),
@@ -185,7 +194,7 @@ impl Roll {
         while self.has_started_since(member, asked_ms).await != Some(true) {
             anyhow::ensure!(
                 self.environment.clock.now() < deadline,
-                "{name} ({http_address}) has not started again within {} s",
+                "{name} ({http_address}) did not restart within {} s",
                 self.asked.wait
             );
             self.environment.sleep(LOOK_AGAIN).await;
@@ -212,7 +221,10 @@ impl Roll {
                 Err(error) => format!("{error:#}"),
             };
             looks = 0;
-            anyhow::ensure!(self.environment.clock.now() < deadline, "not all is well: {wrongs}");
+            anyhow::ensure!(
+                self.environment.clock.now() < deadline,
+                "the cluster is not healthy: {wrongs}"
+            );
             self.environment.sleep(LOOK_AGAIN).await;
         }
     }
@@ -257,7 +269,7 @@ impl Roll {
             let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._:-[]".contains(letter);
             anyhow::ensure!(
                 !value.starts_with('-') && value.chars().all(is_plain),
-                "node {} says that its {place} is {value:?}, which does not go into a command",
+                "node {} reports {value:?} for {place}, which is not safe to use in a shell command",
                 member.node
             );
             filled = filled.replace(place, value);
@@ -276,7 +288,8 @@ impl Roll {
         let remedy = match self.asked.dry_run {
             true => String::new(),
             false => format!(
-                "Put that right, and go on with the same command and --since {}; or give it up: seachange settings unset {}",
+                "Fix the problem, then resume by running the same command with --since {}. To abandon the \
+                     rolling restart, run: seachange settings unset {}",
                 humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.since_ms)),
                 Setting::RollingSince.name()
             ),
@@ -287,7 +300,7 @@ impl Roll {
 
 /// Parses an RFC 3339 time into milliseconds since the Unix epoch.
 fn milliseconds_of(text: &str) -> Result<u64, String> {
-    let unfit = || format!("{text:?} is no time: write it as 2026-12-23T13:00:00Z");
+    let unfit = || format!("{text:?} is not a valid time: use the format 2026-12-23T13:00:00Z");
     let time = humantime::parse_rfc3339_weak(text).map_err(|_| unfit())?;
     let since = time.duration_since(UNIX_EPOCH).map_err(|_| unfit())?;
     u64::try_from(since.as_millis()).map_err(|_| unfit())

@@ -18,7 +18,7 @@ const PAGE_ROWS: usize = 1000;
 Example:
   seachange scan ledger accounts --prefix a --limit 10
 
-A scan of many rows is made of pages, each as of an index of its own.")]
+A large scan is read in pages, and each page may reflect a different log index.")]
 pub struct Arguments {
     /// Application name
     pub app: String,
@@ -136,8 +136,8 @@ impl Arguments {
 
     fn go_on_behind(&self, last: &Row, parameters: &mut RowsParameters) -> anyhow::Result<()> {
         let Ok(key) = std::str::from_utf8(&last.key) else {
-            let what = "cannot go on behind a key that is no text";
-            let remedy = "Narrow the scan with --start and --end, so that it fits one page.";
+            let what = "cannot continue the scan after a key that is not valid UTF-8";
+            let remedy = "Narrow the scan with --start and --end so that it fits in one page.";
             return Err(Stopped::failed(what, remedy).into());
         };
         let prefix = parameters.prefix.take();
@@ -162,11 +162,11 @@ impl Arguments {
     fn say_more(&self) {
         if !self.cluster.json {
             let further = match &self.index {
-                Some(_) => "a larger --limit more of them",
-                None => "--limit and --start so many from there",
+                Some(_) => "raise --limit",
+                None => "use --limit and --start to select a range",
             };
             output::progress(format!(
-                "There are more rows than these {}: --all gives them all, {further}.",
+                "There are more rows than the {} shown. Use --all to list them all, or {further}.",
                 self.limit
             ));
         }

@@ -31,9 +31,9 @@ Example:
   seachange send ledger open '{\"id\":\"ada\",\"owner\":\"Ada Lovelace\",\"balance\":1050}'
   seachange send flights flight --file flights.ndjson --rejects rejects.ndjson
 
-A file is read as NDJSON, a JSON array, or CSV or TSV with a header, gzipped or packed with zstd too. Its commands go in its
-order. On Ctrl-C, or when no node answers, the flags are printed with which the same command goes on: no line is left out and none is
-applied twice.")]
+The file can be NDJSON, a JSON array, or CSV or TSV with a header, optionally compressed with gzip or zstd. Commands are sent in
+file order. After Ctrl-C, or if no node responds, the flags for resuming are printed. Resuming with them skips no line and applies
+no line twice.")]
 pub struct Arguments {
     /// Application name
     pub app: String,
@@ -134,7 +134,7 @@ fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
     let read = file.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
     match read.map_err(|error| cannot(error.to_string()))? {
         count if count > bytes_max => {
-            let why = format!("it has more than {bytes_max} bytes, which are the most that is taken");
+            let why = format!("it exceeds the limit of {bytes_max} bytes");
             Err(cannot(why).into())
         }
         _ => Ok(bytes),

@@ -86,7 +86,7 @@ impl Arguments {
             if !config.leave.is_zero() && running.leave() {
                 tracing::info!(
                     seconds = config.leave.as_secs(),
-                    "leaving: not ready any more, and serving on for a while"
+                    "shutting down: reporting not ready, but still serving during the drain delay"
                 );
                 // A second signal skips the delay.
                 select_biased! {
@@ -99,12 +99,15 @@ impl Arguments {
                 false => Ok(false),
             };
             if let Err(why) = &departed {
-                tracing::warn!(why, "this node stays a member (--leave)");
+                tracing::warn!(
+                    why,
+                    "could not leave the cluster (--leave), so this node remains a member"
+                );
             }
             tracing::info!("stopping: handing over and draining");
             running.shutdown().await;
             if departed == Ok(true) {
-                end_for_good(&config, &environment, "it has left the cluster");
+                end_for_good(&config, &environment, "the node left the cluster");
             }
             return Ok(());
         };
@@ -112,8 +115,8 @@ impl Arguments {
             end_for_good(&config, &environment, &reason);
             return Ok(());
         }
-        let remedy = "Start it again once the cause is gone: it goes on where it was.";
-        Err(Stopped::failed(format!("node {:?} stopped by itself: {reason}", config.name), remedy).into())
+        let remedy = "Fix the cause and restart the node. It resumes where it stopped.";
+        Err(Stopped::failed(format!("node {:?} stopped unexpectedly: {reason}", config.name), remedy).into())
     }
 
     /// Prints the listening addresses. The write runs on its own thread, so a blocked or closed standard output does
@@ -141,7 +144,7 @@ impl Arguments {
                 )),
             };
             if let Err(error) = said {
-                tracing::warn!(%http, %peer, "standard output did not take where this node serves: {error:#}");
+                tracing::warn!(%http, %peer, "cannot write the listening addresses to standard output: {error:#}");
             }
         });
     }
@@ -153,10 +156,11 @@ fn look(config: &Config, environment: &Environment) -> anyhow::Result<Found> {
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
     let data = config.data.display();
     let found = departed::look(disk, &config.data, config.keep_removed, now_ms);
-    let found = found.with_context(|| format!("cannot look what is in {data}"))?;
+    let found = found.with_context(|| format!("cannot inspect {data}"))?;
     if found == Found::Deleted {
         tracing::info!(
-            "the node in {data} was taken out of its cluster, and its data is deleted: delete the directory for a new node to join"
+            "the node in {data} was removed from its cluster, and its data has been deleted: delete the \
+                 directory to join as a new node"
         );
     }
     Ok(found)
@@ -165,7 +169,7 @@ fn look(config: &Config, environment: &Environment) -> anyhow::Result<Found> {
 /// Handles this node's permanent removal. If a retention period is configured, records the time of removal, and deletes
 /// the data at once if the period is zero.
 fn end_for_good(config: &Config, environment: &Environment, reason: &str) {
-    tracing::info!(reason, "this node is no member any more: it ends");
+    tracing::info!(reason, "this node is no longer a member: exiting");
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
     if let Some(kept) = config.keep_removed {
         let noted = departed::note(disk, &config.data, now_ms).map_err(anyhow::Error::from);
@@ -174,7 +178,7 @@ fn end_for_good(config: &Config, environment: &Environment, reason: &str) {
             false => Ok(()),
         });
         if let Err(error) = noted {
-            tracing::warn!("this node's data stays until somebody deletes it: {error:#}");
+            tracing::warn!("this node's data must be deleted manually: {error:#}");
         }
     }
 }
@@ -186,18 +190,20 @@ fn raise_files_max() {
         Ok(files) if files < FILES_WANTED_MIN => tracing::warn!(
             files,
             wanted = FILES_WANTED_MIN,
-            "this process may have few files open: it takes few connections (raise the limit: ulimit -n, LimitNOFILE)"
+            "the open file limit is low, which limits the number of connections (raise it with ulimit -n or \
+                 LimitNOFILE)"
         ),
         Ok(_) => {}
-        Err(error) => tracing::warn!(%error, "the limit of open files could not be raised"),
+        Err(error) => tracing::warn!(%error, "cannot raise the open file limit"),
     }
 }
 
 fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
     let LogLevels { directives, unknown } = &config.log;
     let filter = EnvFilter::try_new(directives).map_err(|error| {
-        let remedy = "Write a level (error, warn, info, debug, trace), or levels by part as in info,node=debug.";
-        Stopped::usage(format!("--log {directives:?} is refused: {error}"), remedy)
+        let remedy =
+            "Specify a level (error, warn, info, debug, trace), or levels per component, such as info,node=debug.";
+        Stopped::usage(format!("invalid --log {directives:?}: {error}"), remedy)
     })?;
     let log = crate::log::start(environment, config.log_json);
     let lines = tracing_subscriber::fmt()
@@ -210,9 +216,9 @@ fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
     } else {
         lines.with_ansi(crate::style::on_stderr()).try_init()
     };
-    started.map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))?;
+    started.map_err(|error| anyhow::anyhow!("cannot initialize logging: {error}"))?;
     for word in unknown {
-        tracing::warn!(%word, "--log names a level that does not exist, so info holds: error, warn, info, debug and trace are known");
+        tracing::warn!(%word, "unknown level in --log, using info instead; the levels are error, warn, info, debug and trace");
     }
     Ok(())
 }

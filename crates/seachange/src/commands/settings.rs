@@ -77,8 +77,8 @@ fn known(name: &str) -> Result<&'static str, Stopped> {
     setting.map(Setting::name).ok_or_else(|| {
         let names = Setting::ALL.map(Setting::name).join(", ");
         Stopped::usage(
-            format!("{name:?} cannot be set for the cluster as a whole"),
-            format!("What can: {names}."),
+            format!("{name:?} is not a cluster-wide setting"),
+            format!("The cluster-wide settings are: {names}."),
         )
     })
 }
@@ -89,7 +89,7 @@ fn read(name: &str, value: &str) -> Result<u64, String> {
         Some("bytes") => quantity::bytes(value),
         Some("hours") => quantity::hours(value),
         Some("seconds") => quantity::seconds(value),
-        Some(_) | None => value.parse().map_err(|_| format!("{value:?} is no number")),
+        Some(_) | None => value.parse().map_err(|_| format!("{value:?} is not a number")),
     }
 }
 
@@ -98,13 +98,13 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     if cluster.json {
         return output::json(&list);
     }
-    let heading = ["setting", "for the cluster"].map(str::to_owned).to_vec();
+    let heading = ["setting", "cluster-wide value"].map(str::to_owned).to_vec();
     let row = |setting: &SettingRecord| {
         let unset = match Setting::named(&setting.name) {
-            Some(Setting::RollingSince) => "no roll is under way",
+            Some(Setting::RollingSince) => "no rolling restart in progress",
             Some(Setting::PrincipalRequests | Setting::PrincipalConnections | Setting::PrincipalBytes) => "no limit",
             Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
-            Some(_) | None => "by each node's flag",
+            Some(_) | None => "set by each node's flag",
         };
         let value = setting
             .value
@@ -126,6 +126,6 @@ async fn change(
     match (cluster.json, value) {
         (true, _) => output::json(&changed),
         (false, Some(value)) => output::line(format!("{name} is {value} on every node")),
-        (false, None) => output::line(format!("{name} is what each node's flag says")),
+        (false, None) => output::line(format!("{name} is now set by each node's flag")),
     }
 }

@@ -18,7 +18,7 @@ use view::{MemberView, View};
 Example:
   seachange status
 
-The last line says whether all is well, or what is not.")]
+The last line reports that the cluster is healthy, or lists its problems.")]
 pub struct Arguments {
     /// Exit with status 1 if the cluster is unhealthy
     #[arg(long)]

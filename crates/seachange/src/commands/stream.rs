@@ -21,9 +21,9 @@ const TRIM_HELP: &str = "\
 Example:
   seachange stream trim ledger.transfers --before 100000
 
-Nobody can read the events before that offset from then on, on any node. Their room on disk comes back by whole files.
-A consumer that stands before the offset has missed what it had not read: `seachange consumer list` shows how many.
-To keep streams within limits at all times, start the nodes with --stream-retain-bytes or --stream-retain-hours.";
+Events before the offset can no longer be read on any node. Disk space is reclaimed in whole segment files.
+A consumer positioned before the offset misses its unread events; `seachange consumer list` shows how many.
+To trim streams automatically, start the nodes with --stream-retain-bytes or --stream-retain-hours.";
 
 /// Flags of `stream list`.
 #[derive(Debug, clap::Args)]
@@ -64,7 +64,7 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
         return streams.iter().try_for_each(output::json);
     }
     if streams.is_empty() {
-        return output::line("There are no streams: an application's manifest names those that it emits.");
+        return output::line("There are no streams. An application declares its streams in its manifest.");
     }
     let heading = ["stream", "start", "end", "events", "bytes", "files"];
     let mut rows = vec![heading.map(str::to_owned).to_vec()];
@@ -92,7 +92,7 @@ async fn trim(arguments: TrimArguments, environment: Environment) -> anyhow::Res
         return output::json(&trimmed);
     }
     output::line(format!(
-        "stream {} holds no event before {}, since index {}",
+        "trimmed stream {} before offset {}, at index {}",
         trimmed.stream,
         output::grouped(trimmed.before),
         trimmed.index
@@ -102,7 +102,7 @@ async fn trim(arguments: TrimArguments, environment: Environment) -> anyhow::Res
     let overtaken = |consumer: &&ConsumerRecord| consumer.stream == trimmed.stream && consumer.missed > 0;
     for consumer in consumers.iter().filter(overtaken) {
         output::line(format!(
-            "consumer {} stands at {} and has missed {} events: seachange consumer reset {} {} --to start",
+            "consumer {} is at offset {} and has missed {} events: seachange consumer reset {} {} --to start",
             consumer.name,
             output::grouped(consumer.offset),
             output::grouped(consumer.missed),

@@ -43,10 +43,10 @@ Examples:
   seachange tail ledger.transfers --from 0 --limit 10
   seachange tail ledger.transfers --follow --consumer audit
 
-With --consumer, each event is printed at least once: the place is committed after events were printed and flushed
-(every 1,000 events or every second, at the end, and on ctrl-c), so a tail that is killed prints the last few again
-when it goes on. One whose output is cut off, as by `head`, commits nothing more: use --limit instead. A program that
-must be done with an event before it counts reads with --commit none and says `seachange consumer commit` itself.";
+With --consumer, each event is printed at least once. The position is committed after events have been printed and flushed:
+every 1,000 events or every second, at the end, and on Ctrl-C. If tail is killed, it repeats the last few events when it
+resumes. If its output is closed, as by `head`, it commits nothing further; use --limit instead. To commit an event only
+after processing it, read with --commit none and run `seachange consumer commit` yourself.";
 
 /// When to commit a consumer's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

@@ -43,8 +43,8 @@ Examples:
   seachange tls require --dry-run
   seachange tls require
 
-Whoever has come without TLS in the last minute is waited for. It can be taken back until it is finalized: seachange change revert and
-finalize, with the id that is printed.";
+The change waits while any member or client has connected without TLS in the last minute. It can be reverted until it is
+finalized: run seachange change revert or seachange change finalize with the printed id.";
 
 /// Flags of `tls show`.
 #[derive(Debug, clap::Args)]
@@ -99,7 +99,7 @@ impl Command {
             Command::Relax(change) => change.ask(&environment, only(false)).await,
             Command::Trust(AuthorityArguments { file, change }) => {
                 let pem = credentials::read_text(&file)
-                    .map_err(|error| Stopped::usage(error.to_string(), "Give the authority's certificate in PEM."))?;
+                    .map_err(|error| Stopped::usage(error.to_string(), "Specify a CA certificate in PEM format."))?;
                 let asked = TlsRequest {
                     trust: Some(pem),
                     ..TlsRequest::default()
@@ -164,7 +164,7 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
     loop {
         let all = admin.all_changes().await.map_err(explain)?;
         let Some(change) = all.changes.into_iter().find(|change| change.id == id) else {
-            return Err(Stopped::failed(format!("change {id} is not kept any more"), "").into());
+            return Err(Stopped::failed(format!("change {id} is no longer retained"), "").into());
         };
         if !matches!(change.stage, Stage::Preparing | Stage::Ready) {
             return Ok(change);
@@ -172,7 +172,7 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
         for blocker in &change.blockers {
             // A blocker without a detail only means that a member has not responded yet, which is not worth printing.
             if !is_quiet && blocker.what.contains(':') && told.insert(blocker.what.clone()) {
-                output::progress(format!("change {id} waits: {}", blocker.what));
+                output::progress(format!("change {id} is waiting: {}", blocker.what));
             }
         }
         environment.sleep(LOOK_AGAIN).await;
@@ -197,17 +197,15 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
         return output::json(&info);
     }
     output::line(match info.only {
-        true => "The cluster takes nothing but TLS.",
-        false => {
-            "Nodes that have a certificate speak TLS, and take plaintext too where they listen on loopback or with --insecure-network."
-        }
+        true => "The cluster requires TLS.",
+        false => "Nodes with a certificate use TLS. They also accept plaintext on loopback or with --insecure-network.",
     })?;
     let heading = ["member", "certificate for", "issued by", "expires"]
         .map(str::to_owned)
         .to_vec();
     let row = |(name, info): (String, Option<TlsInfo>)| {
         let (hosts, issuer, expires) = match info.map(|info| info.certificate) {
-            None => ("(no answer)".to_owned(), String::new(), String::new()),
+            None => ("(no response)".to_owned(), String::new(), String::new()),
             Some(None) => ("(none)".to_owned(), String::new(), String::new()),
             Some(Some(own)) => (own.hosts.join(", "), own.issuer, output::date(own.expires_ms)),
         };
@@ -232,12 +230,12 @@ async fn look_ahead(cluster: &ClusterFlags, environment: &Environment) -> anyhow
     let admin = cluster.admin(environment)?;
     let against = ask_members(&admin).await?.into_iter().filter_map(|(name, info)| {
         let Some(info) = info else {
-            return Some(format!("{name} does not answer"));
+            return Some(format!("{name} did not respond"));
         };
         let clients = info.plaintext.iter();
         let clients = clients.map(|client| {
             format!(
-                "\n  client {} still speaks plaintext, {} s ago",
+                "\n  client {} connected without TLS {} s ago",
                 client.host,
                 client.ago_ms / 1000
             )
@@ -248,7 +246,8 @@ async fn look_ahead(cluster: &ClusterFlags, environment: &Environment) -> anyhow
     match (cluster.json, against.is_empty()) {
         (true, _) => output::json(&against),
         (false, true) => output::line(
-            "every member, and whoever has come to one in the last minute, could do with TLS alone; nothing was done",
+            "all members, and all clients seen in the last minute, are ready for TLS to be required; nothing was \
+                 done",
         ),
         (false, false) => Err(Stopped::new(Exit::Blocked, against.join("\n"), "Nothing was done.").into()),
     }

@@ -83,7 +83,7 @@ impl Command {
                 let revoked = cluster.admin(&environment)?.revoke_token(&id).await.map_err(explain)?;
                 match cluster.json {
                     true => output::json(&revoked),
-                    false => output::line(format!("no node takes token {id} any more")),
+                    false => output::line(format!("revoked token {id}")),
                 }
             }
         }
@@ -104,8 +104,8 @@ async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow
     let expires_at_ms = expires.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1000)));
     if expires == Some(0) {
         return Err(Stopped::usage(
-            "a token that expires at once is of no use",
-            "Leave --expires out, or give a time.",
+            "--expires must be greater than zero",
+            "Omit --expires, or specify a longer lifetime.",
         )
         .into());
     }
@@ -122,7 +122,7 @@ async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow
 }
 
 fn describe(tokens: &[TokenRecord], now_ms: u64) -> String {
-    let heading = ["id", "principal", "made", "expires"].map(str::to_owned).to_vec();
+    let heading = ["id", "principal", "created", "expires"].map(str::to_owned).to_vec();
     let row = |token: &TokenRecord| {
         let expires = match token.expires_at_ms {
             None => "never".to_owned(),

@@ -46,7 +46,9 @@ pub struct Shape {
 }
 
 fn config(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write it as in retention.ms=86400000")?;
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("expected NAME=VALUE, such as retention.ms=86400000")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
@@ -64,7 +66,7 @@ impl Named {
         let changed = changed.map_err(explain)?;
         match self.cluster.json {
             true => output::json(&changed),
-            false => output::line(format!("topic {} is {done}, since index {}", self.topic, changed.index)),
+            false => output::line(format!("topic {} was {done} at index {}", self.topic, changed.index)),
         }
     }
 }
@@ -97,7 +99,7 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
         return topics.iter().try_for_each(output::json);
     }
     if topics.is_empty() {
-        return output::line("There are no plain topics: seachange topic create NAME makes one.");
+        return output::line("There are no plain topics. Create one with: seachange topic create NAME");
     }
     let mut rows = vec![["topic", "partitions", "bytes", "configs"].map(str::to_owned).to_vec()];
     rows.extend(topics.into_iter().map(|topic| {

@@ -15,8 +15,8 @@ use crate::output;
 Example:
   seachange verify --at 127.0.0.1:7072
 
-A node does so by itself from time to time (serve --scan-seconds). One that finds damage stops serving and is rebuilt.
-Then all members say what they hold: the exit code is 1 where one of them differs.")]
+Nodes also run this check periodically (serve --scan-seconds). A node that finds corruption stops serving and is rebuilt.
+After the check, all members compare their data. The exit code is 1 if any member differs.")]
 pub struct Arguments {
     #[command(flatten)]
     pub cluster: ClusterFlags,
@@ -47,7 +47,7 @@ impl Arguments {
             true => Ok(()),
             false => Err(Stopped::failed(
                 troubles,
-                "docs/runbooks/diverged-node.md says what to do about nodes that differ.",
+                "See docs/runbooks/diverged-node.md for how to handle diverged nodes.",
             )
             .into()),
         }
@@ -56,7 +56,7 @@ impl Arguments {
 
 fn told(verified: &VerifyRecord) -> String {
     format!(
-        "node {} holds {} rows as of entry {}, and everything on its disk is as it should be",
+        "node {} has {} rows as of entry {}, and all data on its disk passed verification",
         verified.name,
         output::grouped(verified.rows),
         output::grouped(verified.index)

@@ -40,9 +40,9 @@ Examples:
   seachange watch ledger accounts --prefix a
   seachange watch ledger accounts --from 1200 --once --json
 
-Prints the entry's index, the key and the document of each row, then the same for each change, with the command; a row that is gone has no
-document. The first who watches a table switches its feed on: from then on its changes are kept, as long as events of streams are, and each
-write of a row costs a little more. --off ends that.";
+Prints the log index, key and document of each row, and then the same for each change, with the command that made it. A deleted row
+has no document. Watching a table for the first time enables its feed. From then on, its changes are retained for as long as stream
+events are, and each row write costs slightly more. Use --off to disable the feed.";
 
 impl Arguments {
     /// Prints rows and changes until interrupted.
@@ -58,7 +58,10 @@ impl Arguments {
                 .map_err(explain)?;
             return match self.cluster.json {
                 true => output::json(&switched),
-                false => output::line(format!("Changes of table {} are kept no longer.", self.table)),
+                false => output::line(format!(
+                    "Disabled the feed of table {}. Its changes are no longer retained.",
+                    self.table
+                )),
             };
         }
         let mut changes = self.changes(&admin);

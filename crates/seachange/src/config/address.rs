@@ -17,7 +17,7 @@ enum Host {
 
 /// The error returned when a string is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no address: write HOST:PORT, as in 127.0.0.1:7070 or [::1]:7070")]
+#[error("{0:?} is not a valid address: use HOST:PORT, such as 127.0.0.1:7070 or [::1]:7070")]
 pub struct InvalidAddress(pub String);
 
 impl Address {

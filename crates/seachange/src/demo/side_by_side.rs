@@ -94,7 +94,7 @@ impl Side {
             let all = self.admin.takeovers().await.map_err(explain)?.takeovers;
             match all.into_iter().find(|one| one.id == id) {
                 Some(one) if one.stage == Stage::Switched => return Ok(()),
-                Some(one) if one.stage.is_final() => anyhow::bail!("it did not take over: {}", one.last),
+                Some(one) if one.stage.is_final() => anyhow::bail!("the takeover failed: {}", one.last),
                 Some(_) | None => environment.sleep(POLL).await,
             }
         }
@@ -113,9 +113,9 @@ impl Scene<'_> {
     async fn play(&mut self, plan: &Plan, old: &mut Side, new: &mut Side) -> anyhow::Result<MovedReport> {
         let (environment, quiet) = (self.environment, plan.length.div_f64(3.0));
         environment.sleep(quiet).await;
-        self.end("nothing else");
+        self.end("steady state");
 
-        output::progress("copying them to the second cluster");
+        output::progress("copying the resources to the second cluster");
         let begun = environment.clock.now();
         let asked = MigrationRequest {
             from: old.cluster.addresses(),
@@ -129,30 +129,30 @@ impl Scene<'_> {
         let took = environment.clock.now() - begun;
         self.end("rows are copied to the new cluster");
         kill_leader(&mut new.cluster, environment).await?;
-        self.end("its leader is killed while it follows");
+        self.end("its leader is killed during replication");
 
         output::progress("the second cluster takes over");
         new.take_over(old, environment).await?;
         environment.sleep(SETTLE).await;
         self.end("the new cluster takes over");
         environment.sleep(quiet).await;
-        self.end("what is written there goes back, too");
+        self.end("writes are replicated back to the old cluster");
         kill_leader(&mut new.cluster, environment).await?;
-        self.end("its leader is killed meanwhile");
+        self.end("its leader is killed during reverse replication");
 
-        output::progress("the first one takes over again");
+        output::progress("the first cluster takes over again");
         old.take_over(new, environment).await?;
         environment.sleep(SETTLE).await;
         self.end("the old cluster takes over again");
         kill_leader(&mut old.cluster, environment).await?;
-        self.end("its leader is killed after that");
+        self.end("its leader is killed after the takeover");
 
-        output::progress("and the second one, for good");
+        output::progress("the second cluster takes over for the last time");
         new.take_over(old, environment).await?;
         environment.sleep(SETTLE).await;
-        self.end("the new one takes over for good");
+        self.end("the new cluster takes over for the last time");
         environment.sleep(quiet).await;
-        self.end("nothing else");
+        self.end("steady state");
         Ok(MovedReport {
             rows,
             seconds: took.as_secs_f64(),

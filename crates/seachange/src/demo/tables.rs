@@ -53,7 +53,7 @@ pub struct Plan {
 pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Report, LocalCluster)> {
     let mut cluster = start(environment).await?;
     let addresses = cluster.addresses();
-    output::progress("installing resources 1, where each is one document");
+    output::progress("installing resources 1, which stores each resource as one document");
     let admin = admin_at(&addresses, environment)?;
     let installed = resources::resources_1()?.plan(&admin, &PlanOptions::default()).await?;
     switched(&admin, installed, environment).await?;
@@ -93,7 +93,7 @@ pub(super) async fn conclude(
     let counts = load.counts();
     let sent = load.stop().await;
 
-    output::progress("looking for every property that was set");
+    output::progress("verifying every property that was set");
     let statuses = cluster.wait_until_equal(0, CATCH_UP_MAX).await?;
     let ends = || sent.by_client.iter().flatten();
     let is_acknowledged = |set: &&Set| matches!(set.end, End::Acknowledged { .. });
@@ -200,40 +200,40 @@ impl Scene<'_> {
     async fn play(&mut self, cluster: &mut LocalCluster, admin: &Admin) -> anyhow::Result<()> {
         let quiet = self.plan.length.div_f64(3.0);
         self.environment.sleep(quiet).await;
-        self.end("nothing else");
+        self.end("steady state");
 
-        output::progress("upgrading to resources 2, whose properties have a table of their own");
+        output::progress("upgrading to resources 2, which stores properties in a separate table");
         let asked = self.from.0;
         let change = self.upgrade(admin).await?;
         self.end("rows begin to move");
         kill_leader(cluster, self.environment).await?;
-        self.end("the leader is killed while they do");
+        self.end("the leader is killed during the move");
         let moves = self.moved_by(admin, change, asked).await?;
-        output::progress(format!("{moves} rows have moved, and resources 2 answers"));
-        self.end("rows move on; version 2 takes over");
+        output::progress(format!("{moves} rows have moved, and resources 2 is active"));
+        self.end("the move completes; version 2 becomes active");
         self.environment.sleep(quiet).await;
-        self.end("what is written is carried back, too");
+        self.end("writes also go to the old layout");
         kill_leader(cluster, self.environment).await?;
-        self.end("the leader is killed meanwhile");
+        self.end("the leader is killed while both layouts are written");
 
-        output::progress("going back to resources 1");
+        output::progress("reverting to resources 1");
         admin.revert(change, None).await.map_err(explain)?;
         self.environment.sleep(SETTLE).await;
-        self.end("back to version 1");
+        self.end("revert to version 1");
         kill_leader(cluster, self.environment).await?;
-        self.end("the leader is killed after that");
+        self.end("the leader is killed after the revert");
 
         output::progress("upgrading again");
         let asked = self.from.0;
         let change = self.upgrade(admin).await?;
         self.moved_by(admin, change, asked).await?;
-        self.end("rows move again; version 2 takes over");
-        output::progress("finalizing it: what the rows have left is deleted");
+        self.end("rows move again; version 2 becomes active");
+        output::progress("finalizing the upgrade, which deletes the old rows");
         admin.finalize(change, None).await.map_err(explain)?;
         kill_leader(cluster, self.environment).await?;
-        self.end("for good; the leader is killed while old rows are deleted");
+        self.end("finalize; the leader is killed while old rows are deleted");
         self.environment.sleep(quiet).await;
-        self.end("nothing else");
+        self.end("steady state");
         Ok(())
     }
 

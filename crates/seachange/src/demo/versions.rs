@@ -68,7 +68,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let timeline = timeline(&mut cluster, &running, plan.length, environment).await?;
     let sent = running.stop().await;
 
-    output::progress("looking for every transfer in the event stream and in the accounts");
+    output::progress("verifying every transfer against the event stream and the accounts");
     let found = verify::look(&cluster, CATCH_UP_MAX, environment).await?;
     let findings = tally::compare(
         &sent.by_client,
@@ -137,7 +137,7 @@ async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<
         .await?;
     let reverted = change
         .reverted
-        .context("the broken version was taken back, but not by itself")?;
+        .context("the broken version was reverted, but not automatically")?;
     Ok((reverted.index, reverted.command))
 }
 
@@ -184,7 +184,7 @@ async fn timeline(
     let mut timeline = Timeline::start(clock.now(), load.counts());
     environment.sleep(length.mul_f64(0.3)).await;
 
-    output::progress("rehearsing ledger 2 on them: a new shape of every account, and a fee");
+    output::progress("rehearsing ledger 2 on the transfers: it changes the shape of every account, and adds a fee");
     let admin = admin_at(&cluster.addresses(), environment)?;
     timeline.mark_rehearsal_asked(clock.now(), load.counts());
     let change = plan_rehearsed(&admin).await?;
@@ -194,7 +194,7 @@ async fn timeline(
     timeline.rehearsed = rehearsed(&admin, change, environment).await?;
     timeline.mark_rehearsal_over(clock.now(), load.counts());
 
-    output::progress("switching to it while they run");
+    output::progress("switching to ledger 2 under load");
     timeline.mark_switch_asked(clock.now(), load.counts());
     timeline.switch_index = switched(&admin, change, environment).await?;
     environment.sleep(SETTLE).await;
@@ -207,19 +207,19 @@ async fn timeline(
     timeline.mark_kill_over(clock.now(), load.counts());
     environment.sleep(length.mul_f64(0.1)).await;
 
-    output::progress("keeping ledger 2, which brings every account into its shape");
+    output::progress("finalizing ledger 2, which converts every account to the new shape");
     timeline.mark_kept(clock.now(), load.counts());
     admin.finalize(change, None).await.map_err(explain)?;
     timeline.rows_converted = converted(&admin, environment).await?;
     timeline.mark_converted(clock.now(), load.counts());
 
-    output::progress("switching to ledger 3: it is broken, and traps on every 13th amount");
+    output::progress("switching to ledger 3, which is broken and traps on amounts that are a multiple of 13");
     timeline.mark_broken_asked(clock.now(), load.counts());
     timeline.reverted = try_broken(&admin, environment).await?;
     environment.sleep(SETTLE).await;
     timeline.mark_broken_over(clock.now(), load.counts());
     output::progress(format!(
-        "taken back by itself in entry {}",
+        "automatically reverted in entry {}",
         output::grouped(timeline.reverted.0)
     ));
 

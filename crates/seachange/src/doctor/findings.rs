@@ -92,16 +92,14 @@ type Found = Option<(Cause, String)>;
 fn unreachable(node: &Checked) -> Found {
     let text = match (node.answers, node.reached_by_leader) {
         (false, Some(true)) => format!(
-            "does not answer at {}, though the leader reaches it: network",
+            "does not respond at {}, although the leader can reach it: check the network",
             node.http
         ),
         (false, Some(false) | None) => format!(
-            "cannot be reached at {}: it is down, stopped, or cut off (network/unreachable)",
+            "cannot be reached at {}: it is down, stopped, or partitioned (network/unreachable)",
             node.http
         ),
-        (true, Some(false)) => {
-            "does not answer the leader, though it answers here: network between the nodes".to_owned()
-        }
+        (true, Some(false)) => "responds here but not to the leader: check the network between the nodes".to_owned(),
         (true, Some(true) | None) => return None,
     };
     Some((Cause::Unreachable, text))
@@ -109,7 +107,7 @@ fn unreachable(node: &Checked) -> Found {
 
 fn parked(node: &Checked) -> Found {
     let reason = node.parked.as_ref()?;
-    Some((Cause::Parked, format!("is parked and applies nothing: {reason}")))
+    Some((Cause::Parked, format!("is parked and not applying entries: {reason}")))
 }
 
 fn not_ready(node: &Checked) -> Found {
@@ -133,7 +131,7 @@ fn disk_space(node: &Checked) -> Found {
 fn fsync(node: &Checked) -> Found {
     let took = node.fsync?.past(FSYNC_P99_MAX)?;
     let text = format!(
-        "is slow for its disk (fsync): fdatasync takes {took}, more than {}",
+        "has a slow disk (fsync): fdatasync takes {took}, more than {}",
         time(FSYNC_P99_MAX)
     );
     Some((Cause::Fsync, text))
@@ -149,13 +147,13 @@ fn apply(node: &Checked) -> Found {
     }
     if let Some(stood) = node.apply_stood_seconds.filter(|stood| *stood > APPLY_P99_MAX) {
         let text = format!(
-            "is slow to apply: it has been at one entry for {} or longer",
+            "is slow to apply: it has been stuck on one entry for at least {}",
             time(stood)
         );
         return Some((Cause::Apply, text));
     }
     let lag = node.apply_lag_entries.filter(|lag| *lag > APPLY_LAG_MAX)?;
-    let text = format!("is behind in applying by {lag} entries, more than {APPLY_LAG_MAX}");
+    let text = format!("has an apply lag of {lag} entries, more than {APPLY_LAG_MAX}");
     Some((Cause::Apply, text))
 }
 
@@ -167,14 +165,14 @@ fn network(node: &Checked) -> Found {
         .and_then(|times| times.past(HEARTBEAT_P99_MAX))
     {
         let text = format!(
-            "is far from the leader (network): a heartbeat takes {took}, more than {}",
+            "has a slow link to the leader (network): a heartbeat takes {took}, more than {}",
             time(HEARTBEAT_P99_MAX)
         );
         return Some((Cause::Network, text));
     }
     let took = node.append.filter(unsteady)?.past(APPEND_P99_MAX)?;
     let text = format!(
-        "gets entries slowly (network): an append takes {took}, more than {}, while its fsync is not slow",
+        "receives entries slowly (network): an append takes {took}, more than {}, although its fsync is fast",
         time(APPEND_P99_MAX)
     );
     Some((Cause::Network, text))
@@ -183,7 +181,7 @@ fn network(node: &Checked) -> Found {
 fn clock(node: &Checked) -> Found {
     let off = node.clock_off_seconds.filter(|off| *off > CLOCK_OFF_MAX)?;
     let text = format!(
-        "has a clock that is {} from what most voters' clocks show, more than {}: set it",
+        "has a clock that differs from most voters' clocks by {}, more than {}: synchronize it",
         time(off),
         time(CLOCK_OFF_MAX)
     );
@@ -214,10 +212,10 @@ fn remarks_of(node: &Checked) -> impl Iterator<Item = String> + '_ {
         } = times.filter(|times| times.p99_seconds > threshold)?;
         let (took, when) = (
             time(p99_seconds),
-            if since_start { "since its start" } else { "just now" },
+            if since_start { "since startup" } else { "just now" },
         );
         Some(format!(
-            "node {} ({}): {what} p99 is {took}, more than {}, of {count} {when}",
+            "node {} ({}): {what} p99 is {took}, more than {}, over {count} samples {when}",
             node.name,
             node.node,
             time(threshold)
@@ -229,8 +227,8 @@ fn remarks_of(node: &Checked) -> impl Iterator<Item = String> + '_ {
 fn elections(node: &Checked) -> Found {
     (node.leads && node.elections > ELECTIONS_MAX).then(|| {
         let text = format!(
-            "leads after {} elections in the last ten minutes, more than {ELECTIONS_MAX}: the nodes reach each other slowly or \
-             not at all times, or their machines stall",
+            "is the leader after {} elections in the last ten minutes, more than {ELECTIONS_MAX}: the network \
+                 between the nodes is slow or unreliable, or their machines stall",
             node.elections
         );
         (Cause::Elections, text)
@@ -365,7 +363,7 @@ mod tests {
                 ..times
             });
         };
-        assert_eq!(found(slow).unwrap().0, Cause::Fsync, "most of them were");
+        assert_eq!(found(slow).unwrap().0, Cause::Fsync, "most samples were slow");
     }
 
     #[test]

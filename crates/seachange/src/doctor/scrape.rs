@@ -170,7 +170,7 @@ mod tests {
             Some(100.0),
             "beyond the highest bound"
         );
-        assert_eq!(before.since(&after), before, "a process that began anew");
+        assert_eq!(before.since(&after), before, "the process restarted");
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl LocalNode {
         flags: &[&str],
         environment: &Environment,
     ) -> anyhow::Result<LocalNode> {
-        std::fs::create_dir_all(&directory).with_context(|| format!("cannot make {}", directory.display()))?;
+        std::fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let name = directory
             .file_name()
             .map_or_else(String::new, |name| name.to_string_lossy().into_owned());
@@ -184,7 +184,7 @@ impl LocalNode {
         let end = String::from_utf8_lossy(&text[text.len().saturating_sub(LOG_END_BYTES)..]).into_owned();
         match end.trim_end() {
             "" => format!("\n  (node {} logged nothing)", self.name()),
-            end => format!("\n  node {} logged at last:\n{end}", self.name()),
+            end => format!("\n  last log lines of node {}:\n{end}", self.name()),
         }
     }
 
@@ -197,10 +197,10 @@ impl LocalNode {
         if let Some(mut process) = self.process.take() {
             process
                 .kill()
-                .with_context(|| format!("cannot end node {}", self.ready.name))?;
+                .with_context(|| format!("cannot kill node {}", self.ready.name))?;
             process
                 .wait()
-                .with_context(|| format!("node {} does not end", self.ready.name))?;
+                .with_context(|| format!("cannot wait for node {} to exit", self.ready.name))?;
         }
         Ok(())
     }
@@ -231,7 +231,7 @@ impl LocalNode {
             }
             environment.sleep(super::POLL).await;
         }
-        bail!("node {} does not run", self.name())
+        bail!("node {} is not running", self.name())
     }
 }
 

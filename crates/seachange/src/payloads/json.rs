@@ -47,7 +47,7 @@ impl Values {
                 return match self.stage {
                     Stage::Begin | Stage::End | Stage::Bare => Ok(None),
                     Stage::Element { .. } | Stage::Comma => {
-                        Err(self.wrong("the file ends before the array does: it may be cut off"))
+                        Err(self.wrong("the file ends inside the array: it may be truncated"))
                     }
                 };
             };
@@ -56,8 +56,8 @@ impl Values {
                 (Stage::Begin, b'[') => Stage::Element { may_end: true },
                 (Stage::Element { may_end: true } | Stage::Comma, b']') => Stage::End,
                 (Stage::Comma, b',') => Stage::Element { may_end: false },
-                (Stage::Comma, _) => return Err(self.wrong("a comma or the array's end is missing before it")),
-                (Stage::End, _) => return Err(self.wrong("something follows the array's end")),
+                (Stage::Comma, _) => return Err(self.wrong("expected a comma or the end of the array before it")),
+                (Stage::End, _) => return Err(self.wrong("unexpected data after the end of the array")),
                 (Stage::Begin | Stage::Bare, _) => return self.value(Stage::Bare).map(Some),
                 (Stage::Element { .. }, _) => return self.value(Stage::Comma).map(Some),
             };
@@ -124,7 +124,7 @@ impl Values {
             }
         }
         match depth > 0 || in_string {
-            true => Err(self.wrong("the file ends in the middle of it: it may be cut off")),
+            true => Err(self.wrong("the file ends inside the value: it may be truncated")),
             false => Ok(value),
         }
     }

@@ -16,11 +16,11 @@ const REFUSED: [(&[u8], &str, &str); 8] = [
     (
         b"PK\x03\x04",
         "a spreadsheet (such as .xlsx) or another zip archive",
-        "Save the sheet as CSV in UTF-8, or unpack the archive.",
+        "Save the sheet as CSV in UTF-8, or extract the archive.",
     ),
     (
         b"\xd0\xcf\x11\xe0",
-        "a spreadsheet or another document of Microsoft Office",
+        "a spreadsheet or another Microsoft Office document",
         "Save the sheet as CSV in UTF-8.",
     ),
     (
@@ -37,13 +37,13 @@ const REFUSED: [(&[u8], &str, &str); 8] = [
     (b"SQLite format 3", "an SQLite database", "Export a table as CSV."),
     (
         b"\xfd7zXZ",
-        "packed with xz",
-        "Unpack it: xzcat FILE | seachange send … --file -",
+        "compressed with xz",
+        "Decompress it: xzcat FILE | seachange send … --file -",
     ),
     (
         b"BZh91AY",
-        "packed with bzip2",
-        "Unpack it: bzcat FILE | seachange send … --file -",
+        "compressed with bzip2",
+        "Decompress it: bzcat FILE | seachange send … --file -",
     ),
 ];
 
@@ -59,7 +59,7 @@ pub(super) fn unpack(file: Bytes) -> Result<(Bytes, &'static str), Unreadable> {
             decoder: FrameDecoder::new(),
             is_open: false,
         };
-        (Box::new(Named(frames, "zstd")), ", packed with zstd")
+        (Box::new(Named(frames, "zstd")), ", compressed with zstd")
     } else {
         refuse(&head)?;
         return Ok((file, ""));
@@ -104,7 +104,7 @@ impl<R: Read> Read for Named<R> {
             std::io::ErrorKind::Interrupted => error,
             _ => {
                 let what = format!(
-                    "it is damaged or cut off: its {} data cannot be unpacked: {error}",
+                    "it is corrupt or truncated: cannot decompress its {} data: {error}",
                     self.1
                 );
                 Unreadable::new(what, "").into()

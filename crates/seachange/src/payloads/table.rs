@@ -37,7 +37,7 @@ impl Read for Bounded {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         let left = self.left.load(Ordering::Relaxed);
         if left == 0 {
-            let what = format!("it has more than {ROW_BYTES_MAX} bytes: a quotation mark may not be closed");
+            let what = format!("it has more than {ROW_BYTES_MAX} bytes: a closing quotation mark may be missing");
             return Err(Unreadable::new(what, "").into());
         }
         let most = out.len().min(left);
@@ -72,11 +72,11 @@ impl Table {
         let header = rows.headers().map_err(|error| unreadable(error, 1))?;
         let names: Vec<String> = header.iter().map(|name| name.trim().to_owned()).collect();
         if let Some(twice) = (1..names.len()).find(|at| !names[*at].is_empty() && names[..*at].contains(&names[*at])) {
-            let what = format!("its header names two columns {:?}", names[twice]);
-            return Err(Unreadable::new(what, "Give each column a name of its own."));
+            let what = format!("its header has two columns named {:?}", names[twice]);
+            return Err(Unreadable::new(what, "Give each column a unique name."));
         }
         if let Some(unknown) = expected.text.iter().find(|name| !names.contains(name)) {
-            let what = format!("it has no column {unknown:?}, which is to stay text");
+            let what = format!("it has no column {unknown:?}, which was specified with --text");
             return Err(Unreadable::new(what, format!("Its columns are {}.", names.join(", "))));
         }
         let column = |name: &String| {
@@ -109,7 +109,7 @@ impl Table {
             Err(error) => match error.kind() {
                 ErrorKind::UnequalLengths { pos, expected_len, len } => (
                     line(pos.as_ref()),
-                    Err(format!("the row has {len} cells, and the header {expected_len}")),
+                    Err(format!("the row has {len} cells, but the header has {expected_len}")),
                 ),
                 _ => return Err(unreadable(error, next)),
             },

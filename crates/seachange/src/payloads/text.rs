@@ -105,7 +105,7 @@ impl<R: Read> Read for Text<R> {
 fn no_text(byte: u8, line: u64) -> Unreadable {
     match byte {
         0 => Unreadable::new(
-            format!("line {line} holds a byte of zero: this is no text, or text in UTF-16"),
+            format!("line {line} contains a zero byte: the file is binary, or text in UTF-16"),
             "Save it as UTF-8, or: iconv -f UTF-16 -t UTF-8 FILE",
         ),
         byte => Unreadable::new(

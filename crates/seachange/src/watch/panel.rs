@@ -27,13 +27,13 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
     if let Some(by) = record.confirm_by_ms.filter(|_| record.stage == Stage::Switched) {
         let left = output::time_left(by, now_ms).to_string();
         lines.push(format!(
-            "  goes back by itself in {}, unless confirmed: seachange change confirm {}",
+            "  reverts automatically in {}, unless confirmed: seachange change confirm {}",
             paint(&left, Mark::Notable),
             record.id
         ));
     }
     if record.reverts_on_trap && record.stage == Stage::Switched {
-        lines.push("  goes back by itself at the first command on which only the new version traps".to_owned());
+        lines.push("  reverts automatically at the first command on which only the new version traps".to_owned());
     }
     if let Some((count, max)) = record.refusals.zip(record.refusals_max) {
         lines.push(format!(
@@ -41,9 +41,9 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
         ));
     }
     lines.push(match before_switch {
-        true => format!("  give it up: seachange change abort {}", record.id),
+        true => format!("  abort: seachange change abort {}", record.id),
         false => format!(
-            "  back: seachange change revert {id}    for good: seachange change finalize {id}",
+            "  revert: seachange change revert {id}    make permanent: seachange change finalize {id}",
             id = record.id
         ),
     });
@@ -98,7 +98,7 @@ fn rehearsed(rehearsal: &RehearsalRecord) -> String {
         false => format!(" on {}", rehearsal.nodes.join(", ")),
     };
     format!(
-        "  {} {} commands rehearsed{nodes}: {} came out otherwise, {} as expected",
+        "  {} {} commands rehearsed{nodes}: {} unexpected differences, {} expected",
         bar(done, wanted),
         output::grouped(rehearsal.commands),
         output::grouped(rehearsal.differed),

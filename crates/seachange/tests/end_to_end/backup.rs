@@ -20,7 +20,7 @@ pub async fn until(environment: &Environment, what: &str, mut met: impl FnMut() 
             environment.sleep(Duration::from_millis(50)).await;
         }
     });
-    assert!(waited.await.is_ok(), "{what} did not come");
+    assert!(waited.await.is_ok(), "timed out waiting for: {what}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,7 +42,7 @@ async fn backup_under_load_restores_same_digest() {
         .spawn();
     let backed = json_of(&line.ok(&["backup", "--to", &backup.display().to_string(), "--json"]));
     let sent = sender.unwrap().wait().unwrap();
-    assert!(sent.success(), "nobody noticed the backup");
+    assert!(sent.success(), "the backup disturbed a client");
     line.fails(1, &["backup", "--to", &backup.display().to_string()]);
 
     let directories = [
@@ -69,7 +69,7 @@ async fn backup_under_load_restores_same_digest() {
     let second = Served::start(&place.path().join("second"), "r2", first.ready["peer"].as_str());
     let status = |node: &Served| json_of(&node.run(&["status", "--json"]));
     let members = |status: &Value| status["members"].as_array().cloned().unwrap_or_default();
-    until(&environment, "two voters that hold the same", || {
+    until(&environment, "two voters with the same applied index", || {
         let members = members(&status(&first));
         let applied = members.first().map(|member| member["applied"].clone());
         let same = |member: &Value| member["voter"] == true && Some(&member["applied"]) == applied.as_ref();
@@ -84,12 +84,12 @@ async fn backup_under_load_restores_same_digest() {
     for node in [&first, &second] {
         node.run(&["verify"]);
         let late = node.run(&["tail", "flights.late"]);
-        assert!(late.lines().count() >= 300, "the streams came along");
+        assert!(late.lines().count() >= 300, "the streams were not restored");
     }
     // The restored cluster accepts commands, and the old cluster continues independently.
     second.run(&["send", "flights", "flight", "--file", file]);
     // One of the nodes may still be compiling the module.
-    until(&environment, "both have applied them", || {
+    until(&environment, "both nodes apply the new commands", || {
         let is_new = |member: &Value| rows_of(&member["digest"]) != rows_of(&backed["digest"]);
         members(&status(&second)).iter().all(is_new)
     })
@@ -120,7 +120,10 @@ async fn damaged_backup_is_not_restored() {
         let (from, to) = (backup.display().to_string(), data.display().to_string());
         let error = line.fails(1, &["restore", "--from", &from, "--data", &to]);
         assert!(error.contains("damaged"), "{error}");
-        assert!(!data.join("identity").exists(), "nothing can be served from it");
+        assert!(
+            !data.join("identity").exists(),
+            "a failed restore must not leave a usable directory"
+        );
         std::fs::write(&path, whole).unwrap();
     }
     cluster.stop().await;

@@ -127,7 +127,7 @@ async fn newer_file_format_is_rejected_without_changes() {
 /// Returns any file under a directory.
 fn file_under(directory: &Path) -> PathBuf {
     let first = std::fs::read_dir(directory).unwrap().next();
-    let path = first.expect("it is not empty").unwrap().path();
+    let path = first.expect("the directory is empty").unwrap().path();
     if path.is_file() { path } else { file_under(&path) }
 }
 

@@ -261,8 +261,8 @@ async fn malformed_client_frames_close_only_their_connection() {
     for (what, bytes) in [
         ("a length past the limit", client_frame(frame_bytes + 1, &[3; 64])),
         ("the greatest length", client_frame(u32::MAX, &[0xff; 4096])),
-        ("a length of nothing", client_frame(0, &[])),
-        ("a kind that is none", client_frame(9, &[200; 9])),
+        ("a length of zero", client_frame(0, &[])),
+        ("an unknown kind", client_frame(9, &[200; 9])),
         ("a body of garbage", client_frame(64, &[3; 64])),
         ("a name past its limit", submit),
     ] {
@@ -332,7 +332,7 @@ async fn malformed_peer_frames_close_only_their_connection() {
     for (what, after) in [
         ("a frame past the limit", past_limit),
         ("a frame with a wrong checksum", damaged),
-        ("a kind that is none", peer_frame(99, b"x")),
+        ("an unknown kind", peer_frame(99, b"x")),
         ("random bytes", random.clone()),
     ] {
         let all = [good.as_slice(), &after].concat();

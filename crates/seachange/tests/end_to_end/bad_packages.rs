@@ -84,7 +84,11 @@ async fn invalid_module_is_rejected_with_reason() {
         assert!(error.contains(says), "{says}: {error}");
     }
     let changes = line.ok(&["change", "list", "--json"]);
-    assert_eq!(changes.lines().count(), 1, "nothing but ledger was planned: {changes}");
+    assert_eq!(
+        changes.lines().count(),
+        1,
+        "only ledger should have been planned: {changes}"
+    );
 
     // If a client plans over HTTP without validating the module first, the nodes report the problem before the switch.
     let digest = Digest::of(&trapping);
@@ -98,7 +102,7 @@ async fn invalid_module_is_rejected_with_reason() {
     let mut watch = line.follow(&["change", "watch", &change, "--json"]);
     watch.until("starting it trapped");
     line.ok(&["change", "abort", &change]);
-    assert_eq!(watch.ended().code, 0, "it has ended");
+    assert_eq!(watch.ended().code, 0, "the watch should have ended");
     unharmed.check_but_modules().await;
 }
 

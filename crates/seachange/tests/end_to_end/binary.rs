@@ -115,7 +115,10 @@ impl Following {
         while !read.contains(says) {
             let before = read.len();
             self.out.read_line(&mut read).unwrap();
-            assert!(read.len() > before, "it ended before it said {says:?}: {read}");
+            assert!(
+                read.len() > before,
+                "the command ended before it printed {says:?}: {read}"
+            );
         }
     }
 

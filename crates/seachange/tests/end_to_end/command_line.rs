@@ -144,7 +144,7 @@ async fn status_shows_members_and_problems() {
     assert_eq!(given.code, 1, "{given:?}");
     let expected = format!("Not all is well: node {name} cannot be reached");
     assert!(given.out.contains(&expected), "{given:?}");
-    assert_eq!(line.run(&["status"]).code, 0, "shown all the same");
+    assert_eq!(line.run(&["status"]).code, 0, "status succeeds without --check");
     cluster.restart(follower).await.unwrap();
     cluster.stop().await;
 }
@@ -175,7 +175,7 @@ async fn scan_reads_all_pages() {
     assert_eq!(
         (sent.code, sent.err.as_str()),
         (0, ""),
-        "no progress where nobody looks: {sent:?}"
+        "no progress should be shown without a terminal: {sent:?}"
     );
     assert!(sent.out.starts_with("2,345 sent: 2,345 applied"), "{sent:?}");
 
@@ -196,7 +196,7 @@ async fn scan_reads_all_pages() {
     assert_eq!(keys(&limited.out), expected[..1500]);
     assert!(limited.err.contains("more rows than these 1500"), "{}", limited.err);
     let rows = line.run(&["scan", "ledger", "accounts", "--limit", "2", "--json"]);
-    assert_eq!(rows.err, "", "a program knows by the number of rows");
+    assert_eq!(rows.err, "", "--json prints no truncation notice");
     let first = json_of(rows.out.lines().next().unwrap());
     assert_eq!(
         (&first["key"], &first["document"]["balance"]),

@@ -46,16 +46,16 @@ async fn consumer_resumes_after_leader_kill() {
     transfers(&line, 5);
     let tail = ["tail", STREAM, "--consumer", "audit", "--json"];
     let first = line.ok(&[&tail[..], &["--limit", "3"]].concat());
-    assert_eq!(offsets(&first), [0, 1, 2], "a new one begins at the start");
+    assert_eq!(offsets(&first), [0, 1, 2], "a new consumer begins at the start");
     assert_eq!(place(&line), (3, 2));
     let looked = line.ok(&[&tail[..], &["--commit", "none"]].concat());
     assert_eq!(offsets(&looked), [3, 4]);
-    assert_eq!(place(&line), (3, 2), "looking moves nothing");
+    assert_eq!(place(&line), (3, 2), "--commit none does not move the consumer");
 
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
     transfers(&line, 1);
-    assert_eq!(offsets(&line.ok(&tail)), [3, 4, 5], "nothing again, nothing left out");
+    assert_eq!(offsets(&line.ok(&tail)), [3, 4, 5], "no event is repeated or skipped");
     cluster.restart(leader).await.unwrap();
     assert_eq!(place(&line), (6, 0));
     assert_eq!(line.ok(&tail), "");

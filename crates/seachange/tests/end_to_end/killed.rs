@@ -43,7 +43,10 @@ async fn repeated_kills_lose_and_duplicate_nothing() {
                 environment.sleep(Duration::from_millis(20)).await;
             }
         });
-        assert!(others.await.is_ok(), "the others go on without node {number}");
+        assert!(
+            others.await.is_ok(),
+            "the other nodes made no progress without node {number}"
+        );
         cluster.restart(number).await.unwrap();
     }
     let sent = sender.wait_with_output().unwrap();

@@ -37,12 +37,12 @@ impl Load {
         let (mut sent, before) = (self.sent.clone(), *self.sent.borrow());
         sent.wait_for(|sent| *sent >= before + 20)
             .await
-            .expect("no request fails");
+            .expect("a request failed");
     }
 
     /// Stops the client, and returns the number of acknowledged commands.
     pub async fn end(self) -> u64 {
         drop(self.sent);
-        self.ended.await.expect("no request fails")
+        self.ended.await.expect("a request failed")
     }
 }

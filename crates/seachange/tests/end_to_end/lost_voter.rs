@@ -19,7 +19,7 @@ async fn returning_voter_runs_missed_installation() {
     let change = installed
         .lines()
         .find_map(|line| line.trim().split("  planned").next()?.parse::<u64>().ok());
-    let change = change.expect("its id stands first").to_string();
+    let change = change.expect("the line starts with the change id").to_string();
     let why = line.fails(1, &["change", "without", &change, "c"]);
     assert!(why.contains("waits for no voter"), "{why}");
     let why = line.fails(1, &["change", "without", &change, "nobody"]);

@@ -91,10 +91,7 @@ async fn members_can_lead_drain_and_be_removed() {
     line.ok(&["members", "remove", "d"]);
     line.ok(&["members", "remove", "c", "--one-step", "--allow-degraded"]);
     let status = cluster.ended(2).await.unwrap();
-    assert!(
-        status.success(),
-        "a node that was taken out ends as it should: {status}"
-    );
+    assert!(status.success(), "a removed node should exit successfully: {status}");
     cluster.stop().await;
 }
 

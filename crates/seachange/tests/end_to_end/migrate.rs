@@ -44,7 +44,7 @@ async fn migration_copies_then_follows_across_leader_change() {
     let again = here.ok(&start);
     assert!(
         again.contains("2,500 read, as of entry"),
-        "nothing was written: {again}"
+        "nothing should have been written: {again}"
     );
 
     let follows = here.ok(&[&start[..], &["--follow"]].concat());
@@ -231,7 +231,7 @@ async fn rows_are_exported_and_imported_as_files() {
     let again = here.ok(&start);
     assert!(again.contains("2,100 read") && !again.contains("written"), "{again}");
     let all = ["scan", "resources", "resources", "--limit", "3000"];
-    assert!(here.ok(&all) == there.ok(&all), "each row is as it was");
+    assert!(here.ok(&all) == there.ok(&all), "the rows differ after the import");
 
     // A CSV file as a spreadsheet saves it.
     let table = directory.path().join("rows.csv").display().to_string();

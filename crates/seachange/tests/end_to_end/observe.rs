@@ -66,7 +66,7 @@ fn named(text: &str) -> BTreeSet<String> {
 
 async fn page_of(cluster: &LocalCluster, node: usize, environment: &Environment) -> String {
     let address = cluster.nodes()[node].http();
-    metrics_of(address, environment).await.expect("a page of measures")
+    metrics_of(address, environment).await.expect("no metrics page")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +94,10 @@ async fn metrics_match_documentation() {
         let names = named(&document(file));
         assert!(names.len() > 10, "{file}: {names:?}");
         let unknown: Vec<_> = names.iter().filter(|name| !page.contains_key(*name)).collect();
-        assert!(unknown.is_empty(), "{file} names what is not on /metrics: {unknown:?}");
+        assert!(
+            unknown.is_empty(),
+            "{file} mentions metrics that are not on /metrics: {unknown:?}"
+        );
     }
     let dashboard: Value = serde_json::from_str(&document("grafana-dashboard.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
@@ -131,7 +134,11 @@ fn every_alert_links_to_a_runbook() {
         .lines()
         .filter_map(|line| line.trim().strip_prefix("runbook: "))
         .collect();
-    assert_eq!(runbooks.len(), alerts.matches("- alert: ").count(), "each has one");
+    assert_eq!(
+        runbooks.len(),
+        alerts.matches("- alert: ").count(),
+        "every alert needs a runbook"
+    );
     for runbook in runbooks {
         let runbook = runbook.trim_matches('"');
         let link = runbook.strip_prefix("docs/").unwrap_or_else(|| panic!("{runbook}"));
@@ -185,7 +192,7 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
     let total = sent["trace"]["total_us"].as_u64().unwrap();
     for stage in stages {
         let end = stage["at_us"].as_u64().unwrap() + stage["us"].as_u64().unwrap();
-        assert!(end <= total + 5, "{stage} ends after the whole: {sent}");
+        assert!(end <= total + 5, "{stage} ends after the trace: {sent}");
     }
     let of = |node: Value| -> Vec<&str> {
         let those = stages.iter().filter(|stage| stage["node"] == node);
@@ -216,24 +223,28 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
     );
     signal(pid, "STOP");
     let reached = format!("seachange_peer_reached{peer}");
-    until(&environment, "the leader to miss it", async || {
-        page_of(&cluster, leader, &environment)
-            .await
-            .contains(&format!("{reached}0\n"))
-    })
+    until(
+        &environment,
+        "the leader to lose contact with the follower",
+        async || {
+            page_of(&cluster, leader, &environment)
+                .await
+                .contains(&format!("{reached}0\n"))
+        },
+    )
     .await;
     let found = cause(&line, follows);
     signal(pid, "CONT");
     let (cause_found, text) = found.expect("a finding");
     assert_eq!(cause_found, "unreachable");
     assert!(text.contains("network/unreachable"), "{text}");
-    until(&environment, "the leader to reach it", async || {
+    until(&environment, "the leader to reach the follower", async || {
         page_of(&cluster, leader, &environment)
             .await
             .contains(&format!("{reached}1\n"))
     })
     .await;
-    until(&environment, "doctor to be content with it", async || {
+    until(&environment, "doctor to report the follower as reachable", async || {
         cause(&line, follows).is_none_or(|(cause, _)| cause != "unreachable")
     })
     .await;
@@ -264,5 +275,5 @@ async fn until(environment: &Environment, what: &str, met: impl AsyncFn() -> boo
             environment.sleep(Duration::from_millis(50)).await;
         }
     });
-    assert!(waited.await.is_ok(), "waited in vain for {what}");
+    assert!(waited.await.is_ok(), "timed out waiting for {what}");
 }

@@ -300,7 +300,7 @@ async fn version_is_rehearsed_before_switch() {
         shown.contains("rehearsal: ") && shown.contains("events:ledger.transfers/fee"),
         "{shown}"
     );
-    assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 answers");
+    assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 is still active");
     only_readers_see_samples(&line, &cluster.nodes()[0].data(), &id);
     line.ok(&["change", "abort", &id]);
 
@@ -310,7 +310,7 @@ async fn version_is_rehearsed_before_switch() {
         tried.contains("commands came out otherwise; nothing was switched"),
         "{tried}"
     );
-    assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 answers");
+    assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 is still active");
 
     // Some expected differences are given with the plan. Others are declared, with conditions, in the manifest.
     let declaring = with_differences(

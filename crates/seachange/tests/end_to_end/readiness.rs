@@ -71,7 +71,7 @@ async fn clusters_that_forward_to_each_other_are_unready() {
     green.restart(0).await.unwrap();
     assert!(
         !health(&green, &environment).await.ok,
-        "not even before its first check"
+        "the node must be unready even before its first check"
     );
     await_unready(&green, &environment, "forward requests to each other").await;
 }

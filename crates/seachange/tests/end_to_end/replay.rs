@@ -185,7 +185,7 @@ async fn replay_verifies_digests_and_shows_past_state() {
         "{nothing:?}"
     );
     assert_eq!(files(elsewhere.path()).len(), 0);
-    assert!(files(place.path()) == before, "not a byte was written");
+    assert!(files(place.path()) == before, "replay must not modify the directory");
     cluster.stop().await;
 }
 
@@ -201,7 +201,7 @@ async fn candidate_version_is_compared_on_past_commands() {
     let package = app("ledger-2").display().to_string();
     let compared = replays.json(&["--at-index", &opened, "--use", &package, "--diff", "--limit", "1"]);
     let answers = of(&compared, "answer_differs");
-    assert_eq!(answers.len(), 1, "no more than were asked for");
+    assert_eq!(answers.len(), 1, "--limit caps the number of samples");
     assert_eq!(answers[0]["would_be"]["reply"]["last"], "Turing");
     assert_eq!(of(&compared, "compared")[0]["answers_different"], 4);
 
@@ -535,7 +535,7 @@ async fn running_follower_is_copied_and_replayed() {
     // The node is no longer running.
     let gone = replay(&["--from", &url, "--json"]);
     assert!(gone.code == 3 && gone.err.contains("Name the HTTP address"), "{gone:?}");
-    assert_eq!(scraps(&scratch), 0, "nothing is left of what came to no end");
+    assert_eq!(scraps(&scratch), 0, "a failed copy must be removed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

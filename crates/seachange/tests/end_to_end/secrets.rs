@@ -81,7 +81,7 @@ async fn secrets_appear_in_no_output() {
         for secret in secrets {
             let at = text.find(secret);
             let around = at.map(|at| &text[text.floor_char_boundary(at.saturating_sub(300))..at]);
-            assert_eq!(around, None, "this stands before a secret");
+            assert_eq!(around, None, "a secret follows this text");
         }
     }
 }

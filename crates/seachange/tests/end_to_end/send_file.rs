@@ -52,7 +52,7 @@ async fn until_busy(cluster: &LocalCluster, environment: &Environment, child: &m
             environment.sleep(Duration::from_millis(5)).await;
         }
     });
-    assert!(busy.await.is_ok(), "nothing is sent");
+    assert!(busy.await.is_ok(), "nothing was sent");
 }
 
 /// The result of a run, and the flags with which the next run resumes.
@@ -117,7 +117,7 @@ async fn resume_after_node_kill_is_exactly_once() {
         }
         flags = run.flags;
     }
-    assert_eq!(applied, ACCOUNTS as u64, "each line was answered once");
+    assert_eq!(applied, ACCOUNTS as u64, "each line should get exactly one reply");
     all_are_there(&line);
     cluster.stop().await;
 }

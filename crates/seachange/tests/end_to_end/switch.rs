@@ -152,7 +152,11 @@ async fn takeover_and_revert_fail_no_request() {
     let done = load.stop(&environment).await + behind.stop(&environment).await;
     gateway.kill();
     for line in [&there, &here] {
-        assert_eq!(balance(line, "alan"), BALANCE + done, "none lost, none twice");
+        assert_eq!(
+            balance(line, "alan"),
+            BALANCE + done,
+            "no transfer may be lost or applied twice"
+        );
     }
 }
 
@@ -315,5 +319,5 @@ async fn revert_undoes_row_transform() {
     assert!(here.ok(&row).contains("2026"));
     here.ok(&["migrate", "revert", "--leave", "ledger.transfers"]);
     assert_eq!(balance(&there, "alan"), BALANCE + 1);
-    assert!(!there.ok(&row).contains("2026"), "as it was");
+    assert!(!there.ok(&row).contains("2026"), "the transform was not undone");
 }

@@ -27,7 +27,7 @@ pub fn check_transfers(history: &History, events: &[Event]) -> Result<(), Findin
         let transferred: Transferred = serde_json::from_slice(&event.value).map_err(|error| {
             (
                 "exactly once",
-                format!("event {} is no transfer: {error}", event.offset),
+                format!("event {} is not a transfer: {error}", event.offset),
             )
         })?;
         *found.entry(transferred.id).or_default() += 1;
@@ -40,12 +40,12 @@ pub fn check_transfers(history: &History, events: &[Event]) -> Result<(), Findin
             Outcome::Refused | Outcome::Failed(_) | Outcome::NotDone => times == 0,
         };
         if !holds {
-            let what = format!("transfer {id} was told as {outcome:?}, and stands in the stream {times} times");
+            let what = format!("transfer {id} had the outcome {outcome:?}, but appears in the stream {times} times");
             return Err(("exactly once", what));
         }
     }
     match found.into_keys().next() {
-        Some(id) => Err(("exactly once", format!("nobody sent transfer {id}"))),
+        Some(id) => Err(("exactly once", format!("no client sent transfer {id}"))),
         None => Ok(()),
     }
 }
@@ -57,7 +57,7 @@ pub fn check_transfers(history: &History, events: &[Event]) -> Result<(), Findin
 pub fn check_dense(number: Number, start: Offset, events: &[Event]) -> Result<(), Finding> {
     for (event, expected) in events.iter().zip(start.0..) {
         if event.offset.0 != expected {
-            let what = format!("node {number} has offset {} where {expected} is due", event.offset);
+            let what = format!("node {number} has offset {} where {expected} is expected", event.offset);
             return Err(("dense streams", what));
         }
     }
@@ -73,7 +73,7 @@ pub fn check_consumed(mut read: Vec<Event>, start: Offset, stands: &[Event]) -> 
     let kept = usize::try_from(start.0).unwrap_or(usize::MAX).min(read.len());
     let told = read.split_off(kept);
     if let Some((told, _)) = told.iter().zip(stands).find(|(told, stands)| told != stands) {
-        let what = format!("the consumer was told another event {}", told.offset);
+        let what = format!("the consumer received a different event at offset {}", told.offset);
         return Err(("consumers read what stands", what));
     }
     read.extend_from_slice(stands);
@@ -113,7 +113,7 @@ pub fn check_streams(streams: &BTreeMap<Number, (Offset, Vec<Event>)>) -> Result
 pub fn check_sums(history: &History) -> Result<(), Finding> {
     match history.sums.iter().find(|(_, sum)| *sum != SUM) {
         Some((at, sum)) => {
-            let what = format!("at {at} ns the balances came to {sum}, and should to {SUM}");
+            let what = format!("at {at} ns the sum of the balances was {sum} instead of {SUM}");
             Err(("sum of balances", what))
         }
         None => Ok(()),
@@ -135,7 +135,7 @@ pub fn check_registers(history: &History) -> Result<(), Finding> {
             .map(ToString::to_string)
             .collect();
         let what = format!(
-            "{} has no order from the last of {all} operations on: {}",
+            "{} is not linearizable at the last of {all} operations: {}",
             violation.key,
             last.join(", ")
         );
@@ -156,7 +156,7 @@ pub fn check_changes(changes: &[ChangeRecord]) -> Result<(), Finding> {
     match changes.iter().find(stuck) {
         Some(change) => Err((
             "changes end or say why not",
-            format!("change {} is {} and names no reason", change.id, change.stage),
+            format!("change {} is {} and reports no blocker", change.id, change.stage),
         )),
         None => Ok(()),
     }

@@ -37,7 +37,7 @@ impl fmt::Display for Operation {
         }
         match self.returned {
             Some(returned) => write!(out, " ({}..{returned})", self.called),
-            None => write!(out, " ({}.., no answer)", self.called),
+            None => write!(out, " ({}.., no response)", self.called),
         }
     }
 }
@@ -231,7 +231,10 @@ mod tests {
         assert!(is_linearizable(&[write(0, 5, "a"), read(2, 3, "")]));
         assert!(is_linearizable(&[write(0, 5, "a"), read(2, 3, "a")]));
         let back = [write(0, 1, "a"), write(2, 9, "b"), read(3, 4, "b"), read(5, 6, "a")];
-        assert!(!is_linearizable(&back), "once seen, it stays seen");
+        assert!(
+            !is_linearizable(&back),
+            "a read must not return an older value than an earlier read"
+        );
         assert!(!is_linearizable(&[read(0, 1, "a"), write(2, 3, "a")]));
     }
 

@@ -141,7 +141,7 @@ impl Watch {
         }
         let (digest, first) = *self.digests.entry(applied).or_insert((status.digest, number));
         if digest != status.digest {
-            let what = format!("nodes {first} and {number} differ as of entry {applied}");
+            let what = format!("nodes {first} and {number} have different digests at entry {applied}");
             return Err(("equal digests", what));
         }
         Ok(())
@@ -174,7 +174,7 @@ impl Watch {
         let (term, hash, first) = *self.log.entry(record.index).or_insert((found.0, found.1, number));
         if (term, hash) != found {
             let what = format!(
-                "entry {} is of term {term} at node {first} and of term {} at node {number}",
+                "entry {} has term {term} on node {first} and term {} on node {number}",
                 record.index, record.term
             );
             return Err(("committed entries stay", what));

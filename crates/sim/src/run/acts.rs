@@ -269,7 +269,7 @@ impl Run {
         self.outside.environment.spawn("operator", async move {
             if let Err(error) = work.await {
                 // Both rejections and timeouts are acceptable. Their effects are visible in the changes.
-                tracing::info!("the operator: {error:#}");
+                tracing::info!("operator action failed: {error:#}");
             }
         });
         Some(())

@@ -131,7 +131,7 @@ impl Run {
         if !self.until(REST_MAX, is_decided)? {
             let said =
                 [FIRST, beside].map(|founder| self.newest(founder).map(|it| it.catalog().cluster.service.clone()));
-            return Err(("liveness", format!("it is not decided who serves: {said:?}")));
+            return Err(("liveness", format!("the serving cluster is still undecided: {said:?}")));
         }
         let (Some(first), Some(other)) = (self.newest(FIRST), self.newest(beside)) else {
             return Ok(());
@@ -141,7 +141,7 @@ impl Run {
         if both {
             return Err((
                 "one cluster serves",
-                "both serve the clients of the first one".to_owned(),
+                "both clusters serve the first cluster's clients".to_owned(),
             ));
         }
         self.check_copies()
@@ -160,7 +160,7 @@ impl Run {
                     .map(|(_, _, one)| one.clone())
                     .collect::<Vec<_>>()
             });
-            return Err(("liveness", format!("a migration does not go on: {said:?}")));
+            return Err(("liveness", format!("a migration makes no progress: {said:?}")));
         }
         let end = self.world.now() + REST_MAX;
         loop {
@@ -179,7 +179,7 @@ impl Run {
                 return Ok(());
             }
             if self.world.now() >= end {
-                let what = format!("{here:?} came, and {there:?} is there");
+                let what = format!("the following cluster has {here:?}, but the serving cluster has {there:?}");
                 return Err(("clusters that follow have what is there", what));
             }
             self.advance(self.world.now() + SECOND)?;

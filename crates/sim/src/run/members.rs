@@ -197,7 +197,7 @@ pub(super) async fn go_on(sites: Vec<Site>, loses: bool) -> anyhow::Result<()> {
         .iter()
         .zip(&survivors)
         .find(|(_, survivor)| **survivor == plan.survivor);
-    let (site, _) = site.ok_or_else(|| anyhow::anyhow!("the survivor is none of those that were asked"))?;
+    let (site, _) = site.ok_or_else(|| anyhow::anyhow!("the chosen survivor is not among the inspected nodes"))?;
     let (last, how) = plan.orders()?;
     let recovered = node::recover(&site.0, |directory: &Path| site.backend(directory), &data(), last, how).await;
     recovered.map(drop).map_err(anyhow::Error::msg)

@@ -33,7 +33,7 @@ impl Run {
         self.fleet.ask_to_stop(number);
         let is_gone = |run: &Run| run.fleet.machine(number).is_none_or(|machine| machine.life.is_none());
         if !self.until(STOP_MAX, is_gone)? {
-            return Err(("liveness", format!("node {number} was asked to stop, and does not")));
+            return Err(("liveness", format!("node {number} did not stop when asked to")));
         }
         replay(environment, &held).map_err(|what| (ORACLE, format!("node {number}: {what}")))
     }
@@ -78,7 +78,7 @@ fn replay(environment: Environment, held: &Held) -> Result<(), String> {
     while replay.step().map_err(failed)?.is_some() {}
     if (replay.applied(), replay.digest()) != (held.applied, held.digest) {
         return Err(format!(
-            "its files come to {} as of entry {}, and it held {} as of entry {}",
+            "replay produced digest {} at entry {}, but the node had digest {} at entry {}",
             replay.digest(),
             replay.applied(),
             held.digest,
@@ -87,7 +87,7 @@ fn replay(environment: Environment, held: &Held) -> Result<(), String> {
     }
     if **replay.catalog() != *held.catalog {
         return Err(format!(
-            "its files come to another catalog as of entry {} than it held",
+            "replay produced a different catalog at entry {} than the node had",
             held.applied
         ));
     }

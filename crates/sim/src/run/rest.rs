@@ -40,7 +40,7 @@ impl Run {
             return Err((
                 "liveness",
                 format!(
-                    "{} commands were acknowledged after the faults: {}",
+                    "only {} commands were acknowledged after the faults: {}",
                     now - before,
                     self.standing()
                 ),
@@ -49,7 +49,7 @@ impl Run {
         self.shared.stop.store(true, Ordering::Relaxed);
         let ended = self.until(REST_MAX, |run| Arc::strong_count(&run.shared) == 1)?;
         if !ended {
-            return Err(("liveness", "a client still waits for its answer".to_owned()));
+            return Err(("liveness", "a client is still waiting for a response".to_owned()));
         }
         self.finish_workloads()?;
         if !self.until(REST_MAX, Run::agrees)? {
@@ -90,7 +90,7 @@ impl Run {
     pub(super) fn standing(&self) -> String {
         let of = |machine: &crate::fleet::Machine| match machine.status() {
             Some(status) => format!(
-                "node {} is {:?} of term {} at {} of {}, leader {:?}{}",
+                "node {} is {:?} in term {}, applied {} of {}, leader {:?}{}",
                 machine.number,
                 status.role,
                 status.term,
@@ -102,7 +102,7 @@ impl Run {
                     .map(|reason| format!(", parked: {reason}"))
                     .unwrap_or_default()
             ),
-            None => format!("node {} does not serve ({})", machine.number, machine.why_not_serving()),
+            None => format!("node {} is not serving ({})", machine.number, machine.why_not_serving()),
         };
         let all: Vec<String> = self.fleet.machines.iter().map(of).collect();
         all.join("; ")
@@ -153,7 +153,7 @@ impl Run {
     /// Reads all events from a node. A node that detects corruption only now must repair itself and then return them.
     fn read_stream(&mut self, number: Number) -> Result<(Offset, Vec<Event>), Finding> {
         let end = self.world.now() + REST_MAX;
-        let mut said = "it does not hold what the others hold".to_owned();
+        let mut said = "it has not converged with the other nodes".to_owned();
         while self.world.now() < end {
             // The node may have just restarted from a snapshot, and may not have all events yet.
             self.until(REST_MAX, Run::agrees)?;
@@ -162,7 +162,7 @@ impl Run {
                 match self.ask(REST_MAX, whole_stream(cluster))? {
                     Some(Ok(events)) => return Ok(events),
                     Some(Err(error)) => said = error.to_string(),
-                    None => said = "it gives no answer".to_owned(),
+                    None => said = "it does not respond".to_owned(),
                 }
             }
             self.advance(self.world.now() + SECOND)?;
@@ -178,8 +178,8 @@ impl Run {
         let admin = operator.admin().clone();
         match self.ask(REST_MAX, async move { admin.changes().await })? {
             Some(Ok(list)) => ending::check_changes(&list.changes),
-            Some(Err(error)) => Err(("liveness", format!("no list of changes: {error}"))),
-            None => Err(("liveness", "no list of changes".to_owned())),
+            Some(Err(error)) => Err(("liveness", format!("cannot list the changes: {error}"))),
+            None => Err(("liveness", "listing the changes timed out".to_owned())),
         }
     }
 
@@ -205,7 +205,7 @@ impl Run {
             listed.sort();
             if listed != rows {
                 let what = format!(
-                    "{name} has {} rows, and the table {}: or others",
+                    "{name} differs from its table: it has {} rows, and the table has {}",
                     listed.len(),
                     rows.len()
                 );

@@ -7,7 +7,7 @@ use crate::world::{FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {text:?} is refused: {why}")]
+#[error("line {line}: cannot parse {text:?}: {why}")]
 pub struct Error {
     /// The line number, starting at 1.
     pub line: usize,
@@ -63,7 +63,7 @@ impl Script {
             ["log-keep-entries", value] => self.sizes.log_keep_entries = number(value)?,
             ["replay-keep-bytes", value] => self.sizes.replay_keep_bytes = number(value)?,
             ["scan-seconds", value] => self.sizes.scan_seconds = number(value)?,
-            [..] => return Err("no setting of that name".to_owned()),
+            [..] => return Err("unknown setting".to_owned()),
         }
         Ok(())
     }
@@ -75,7 +75,7 @@ impl Script {
                     lines.push(recorded.to_owned());
                     Ok(())
                 }
-                Some(_) | None => Err("only what a show printed is indented".to_owned()),
+                Some(_) | None => Err("only the recorded output of a show statement may be indented".to_owned()),
             };
         }
         if let Some(comment) = line.strip_prefix('#') {
@@ -99,13 +99,13 @@ impl Script {
 
 fn number<T: FromStr>(word: &str) -> Read<T> {
     word.parse()
-        .map_err(|_| format!("{word:?} is no number that fits here"))
+        .map_err(|_| format!("{word:?} is not a valid number, or is out of range"))
 }
 
 fn seconds(word: &str) -> Read<Nanos> {
     let seconds: f64 = number(word)?;
     if !(0.0..1e6).contains(&seconds) {
-        return Err(format!("{word} seconds are out of range"));
+        return Err(format!("{word} seconds is out of range"));
     }
     Ok((seconds * SECOND as f64).round() as Nanos)
 }
@@ -126,7 +126,7 @@ fn who(word: &str) -> Read<Who> {
 
 fn area(word: &str) -> Read<Area> {
     let found = Area::ALL.into_iter().find(|area| area.name() == word);
-    found.ok_or_else(|| format!("{word:?} is no part of a disk"))
+    found.ok_or_else(|| format!("unknown disk area {word:?}"))
 }
 
 fn file_kind(word: &str) -> Read<FileKind> {
@@ -138,7 +138,7 @@ fn port(word: &str) -> Read<Port> {
     let found = [Port::Peers, Port::Clients]
         .into_iter()
         .find(|port| port.name() == word);
-    found.ok_or_else(|| format!("{word:?} is no port"))
+    found.ok_or_else(|| format!("unknown port {word:?}"))
 }
 
 fn act(words: &[&str]) -> Read<Act> {
@@ -194,7 +194,7 @@ fn network_act(words: &[&str]) -> Read<Act> {
         ["part"] => Act::Part,
         ["shut", node] => Act::Shut(who(node)?),
         ["repeat", node, kind] => Act::Repeat(who(node)?, port(kind)?),
-        [..] => return Err("no verb of that name, or it takes other words".to_owned()),
+        [..] => return Err("unknown action, or invalid arguments".to_owned()),
     };
     Ok(act)
 }
@@ -243,7 +243,7 @@ fn operators_act(words: &[&str]) -> Read<Act> {
         ["recover-founder"] => Act::RecoverFounder,
         ["open-sessions"] => Act::OpenSessions,
         ["recover", node] => Act::Recover(who(node)?),
-        [..] => return Err("no verb of that name, or it takes other words".to_owned()),
+        [..] => return Err("unknown action, or invalid arguments".to_owned()),
     };
     Ok(act)
 }
@@ -257,7 +257,7 @@ fn condition(words: &[&str]) -> Read<Condition> {
         ["stopped", node] => Condition::Stopped(who(node)?),
         ["change", name, stage] => Condition::Change(
             name.to_owned(),
-            Stage::from_name(stage).ok_or_else(|| format!("{stage:?} is no stage"))?,
+            Stage::from_name(stage).ok_or_else(|| format!("unknown stage {stage:?}"))?,
         ),
         ["agreement"] => Condition::Agreement,
         ["served", "here"] => Condition::ServedBeside(false),
@@ -265,7 +265,7 @@ fn condition(words: &[&str]) -> Read<Condition> {
         ["workloads", count] => Condition::Workloads(number(count)?),
         ["following"] => Condition::Following,
         ["acknowledged", count] => Condition::Acknowledged(number(count)?),
-        [..] => return Err("no condition of that name".to_owned()),
+        [..] => return Err("unknown condition".to_owned()),
     };
     Ok(condition)
 }
@@ -284,7 +284,7 @@ fn topic(words: &[&str]) -> Read<Topic> {
         ["errors"] => Topic::Errors,
         ["status"] => Topic::Status,
         ["verdict"] => Topic::Verdict,
-        [..] => return Err("nothing of that name can be shown".to_owned()),
+        [..] => return Err("unknown topic for show".to_owned()),
     };
     Ok(topic)
 }

@@ -77,7 +77,7 @@ fn store_error(directory: &Path, error: &std::io::Error) -> Error {
 fn damaged(directory: &Path, at: usize) -> Error {
     Error::Damaged {
         directory: directory.to_owned(),
-        detail: format!("the batch at byte {at} of the journal is not what was written"),
+        detail: format!("the journal batch at byte {at} is corrupt"),
     }
 }
 

@@ -68,7 +68,7 @@ pub async fn settle(nodes: &Nodes, environment: &Environment) -> anyhow::Result<
         }
         if environment.clock.now() > deadline {
             bail!(
-                "the nodes did not become equal within {SETTLE_MAX:?}: {here:?}{}",
+                "the nodes did not converge within {SETTLE_MAX:?}: {here:?}{}",
                 nodes.log_ends()
             );
         }
@@ -90,7 +90,7 @@ async fn transfers(admin: &Admin) -> anyhow::Result<Vec<Event>> {
     let mut events = Vec::new();
     while let Some(record) = reader.next().await? {
         let event: Event = serde_json::from_slice(&record.value)
-            .with_context(|| format!("event {} is no transfer: {:?}", record.offset, record.value))?;
+            .with_context(|| format!("event {} is not a valid transfer: {:?}", record.offset, record.value))?;
         events.push(Event {
             offset: record.offset,
             ..event
@@ -109,7 +109,7 @@ async fn balances(admin: &Admin) -> anyhow::Result<BTreeMap<String, i64>> {
     ensure!(!page.more, "more accounts than were opened");
     let mut balances = BTreeMap::new();
     for row in page.rows {
-        let account: Account = serde_json::from_slice(&row.document).context("an account is none")?;
+        let account: Account = serde_json::from_slice(&row.document).context("cannot parse an account")?;
         let balance = match account.balance {
             Balance::Shape1(amount) | Balance::Shape2 { amount } => amount,
         };

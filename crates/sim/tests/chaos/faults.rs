@@ -136,7 +136,7 @@ impl Faults {
 
     fn fill_disk(&self, whole: bool) -> anyhow::Result<()> {
         let Some(disk) = &self.nodes.disk else {
-            bail!("there is no small disk");
+            bail!("no size-limited disk is available");
         };
         let free = disk.fill(whole, &self.environment)?;
         self.say(&format!("    {free} bytes are free"));
@@ -161,7 +161,7 @@ impl Faults {
             }
             node.serves().await?;
         }
-        self.say("all is well again");
+        self.say("all faults are cleared");
         Ok(())
     }
 }

@@ -53,7 +53,7 @@ async fn client_history_stays_consistent_under_faults() {
     let again = format!("CHAOS_SEED={seed} CHAOS_SECONDS={seconds} cargo test -p sim --test chaos -- --nocapture");
     match ended {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => panic!("{error:#}\n\nagain: {again}"),
-        Err(environment::TimedOut) => panic!("it did not end within {limit:?}\n\nagain: {again}"),
+        Ok(Err(error)) => panic!("{error:#}\n\nto reproduce: {again}"),
+        Err(environment::TimedOut) => panic!("the test did not finish within {limit:?}\n\nto reproduce: {again}"),
     }
 }

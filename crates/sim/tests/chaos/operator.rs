@@ -85,11 +85,13 @@ impl Operator {
             let record = self.admin.change(change).await;
             match &record {
                 Ok(record) if record.stage == stage => return Ok(()),
-                Ok(record) if record.stage.is_final() => bail!("change {change} ended otherwise: {record:?}"),
+                Ok(record) if record.stage.is_final() => {
+                    bail!("change {change} ended in an unexpected stage: {record:?}")
+                }
                 Ok(_) | Err(_) => {}
             }
             if self.environment.clock.now() > deadline {
-                bail!("change {change} did not come to {stage}: {record:?}");
+                bail!("change {change} did not reach stage {stage}: {record:?}");
             }
             self.environment.sleep(POLL).await;
         }

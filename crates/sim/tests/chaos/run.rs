@@ -63,11 +63,11 @@ pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result
     operator.change("ledger-1", true).await?;
     operator.change("bench-1", true).await?;
     load.open_accounts().await?;
-    faults.say("the nodes serve, the accounts are open");
+    faults.say("the nodes are serving and the accounts are open");
     let outcome = act(&mut faults, &load, &operator, &plan, settings.time, dice).await;
     outcome.map_err(|error| with_logs(&error, &faults.nodes))?;
     let statuses = evidence::settle(&faults.nodes, &environment).await?;
-    faults.say(&format!("the nodes are equal at entry {}", statuses[0].applied));
+    faults.say(&format!("the nodes have converged at entry {}", statuses[0].applied));
     judge(&mut faults, &load, &operator)
         .await
         .map_err(|error| with_logs(&error, &faults.nodes))?;
@@ -101,14 +101,14 @@ async fn act(
             .await;
         say("upgrades the ledger");
         let change = operator.change("ledger-2", false).await?;
-        say("version 2 answers");
+        say("version 2 is active");
         environment
             .clock
             .sleep_until(at + time * plan.revert_permille / 1000)
             .await;
-        say("takes the upgrade back");
+        say("reverts the upgrade");
         operator.revert(change).await?;
-        say("version 1 answers again");
+        say("version 1 is active again");
         anyhow::Ok(())
     };
     let harm_and_change = async {
@@ -132,7 +132,8 @@ async fn judge(faults: &mut Faults, load: &Load, operator: &Operator) -> anyhow:
     a_lost_transfer_would_be_found(&sent, &shown)?;
     evidence::read_all_registers(load, &faults.nodes).await?;
     let mut registers = load.history.registers.lock().clone();
-    linearizable::check(&registers).map_err(|violation| anyhow::anyhow!("no order explains {violation:#?}"))?;
+    linearizable::check(&registers)
+        .map_err(|violation| anyhow::anyhow!("the history is not linearizable: {violation:#?}"))?;
     a_stale_read_would_be_found(&mut registers)?;
     ending::check_changes(&operator.changes().await?).map_err(|(oracle, what)| anyhow::anyhow!("{oracle}: {what}"))?;
     faults.nodes.check_running()?;
@@ -153,7 +154,7 @@ fn a_lost_transfer_would_be_found(sent: &[Transfer], shown: &[Shown]) -> anyhow:
     }
     ensure!(
         oracles::transfers::check(sent, &less).is_err(),
-        "a transfer that is lost is not found"
+        "the oracle did not detect a lost transfer"
     );
     Ok(())
 }
@@ -180,7 +181,7 @@ fn a_stale_read_would_be_found(registers: &mut BTreeMap<String, Vec<Operation>>)
     });
     ensure!(
         !linearizable::is_linearizable(operations),
-        "a stale read of {key} is not found"
+        "the oracle did not detect a stale read of {key}"
     );
     Ok(())
 }
@@ -213,13 +214,13 @@ fn enough_happened(faults: &Faults, history: &History, time: Duration) -> anyhow
     let least = usize::try_from(ANSWERED_A_SECOND_MIN * time.as_secs())?;
     ensure!(
         counts.iter().all(|count| *count >= least),
-        "too little was answered: {counts:?}"
+        "too few operations completed: {counts:?}"
     );
     for fault in Fault::ALL {
         let possible = faults.nodes.disk.is_some() || !fault.fills_the_disk();
         ensure!(
             !possible || faults.done.contains_key(&fault.to_string()),
-            "{fault}: it did not happen"
+            "{fault}: this fault was never injected"
         );
     }
     Ok(())

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 pub enum Error {
     /// The file was written by a newer binary.
     #[error(
-        "{} is a {what} of format {found}, and this binary knows formats up to {known}: start the newer binary that wrote it",
+        "{} is a {what} of format {found}, but this binary supports formats up to {known}: start the newer \
+             binary that wrote it",
         file.display()
     )]
     Newer {
@@ -28,7 +29,8 @@ pub enum Error {
         detail: String,
     },
     /// The file belongs to another node or cluster.
-    #[error("{} belongs to {found}, and this is {wanted}: the data directory of another node was given, or files were copied between nodes", file.display())]
+    #[error("{} belongs to {found}, but this is {wanted}: the data directory belongs to another node, or files were \
+         copied between nodes", file.display())]
     Foreign {
         file: PathBuf,
         /// The file's owner.

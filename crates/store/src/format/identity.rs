@@ -52,7 +52,7 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Stor
     }
     let (content, checksum) = bytes.split_at(wanted - CHECKSUM);
     if crc32c::crc32c(content).to_le_bytes() != *checksum {
-        return Err(IDENTITY.unreadable(&path, "its checksum is wrong"));
+        return Err(IDENTITY.unreadable(&path, "its checksum does not match"));
     }
     let number = |place: usize| {
         let mut eight = [0; 8];
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(
             read(&RealDisk, directory.path()),
             Ok(None),
-            "a directory of nobody stays one"
+            "raising the level must not create an identity"
         );
         write(&RealDisk, directory.path(), &IDENTITY_OF_ONE).unwrap();
         raise(&RealDisk, directory.path(), Level(1)).unwrap();

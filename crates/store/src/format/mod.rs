@@ -93,7 +93,7 @@ pub const RECORDING: Format = Format {
 };
 /// The marker of a copy for replay, which identifies the source of its log and snapshot.
 pub const COPIED: Format = Format {
-    name: "note of a copy",
+    name: "copy marker",
     magic: *b"SEACOPY\n",
     number: 1,
 };
@@ -118,7 +118,7 @@ impl Format {
     /// other mismatch.
     pub fn check(&self, bytes: &[u8], file: &Path) -> Result<(), Error> {
         if bytes.len() < Self::PREFIX_BYTES || bytes[..8] != self.magic {
-            return Err(self.unreadable(file, "it does not begin as one"));
+            return Err(self.unreadable(file, "it does not start with the expected magic bytes"));
         }
         let found = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
         if found > self.number {
@@ -130,7 +130,7 @@ impl Format {
             });
         }
         if found != self.number {
-            return Err(self.unreadable(file, "its format number was never used"));
+            return Err(self.unreadable(file, "its format number is invalid"));
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ pub fn read<T: Codec>(
             let value = T::from_bytes(body).map_err(|error| format.unreadable(path, error.to_string()))?;
             Ok(Some(value))
         }
-        Some(_) | None => Err(format.unreadable(path, "its checksum is wrong")),
+        Some(_) | None => Err(format.unreadable(path, "its checksum does not match")),
     }
 }
 
@@ -57,6 +57,6 @@ pub(super) fn every_wrong_byte_is_noticed(path: &Path, is_refused: impl Fn() -> 
         std::fs::write(path, &flipped).unwrap();
         assert!(is_refused(), "byte {at} flipped");
         std::fs::write(path, &whole[..at]).unwrap();
-        assert!(is_refused(), "cut to {at} bytes");
+        assert!(is_refused(), "truncated to {at} bytes");
     }
 }

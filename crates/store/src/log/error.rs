@@ -13,7 +13,7 @@ pub enum Error {
     Format(#[from] format::Error),
     /// Data that was durable has been corrupted.
     #[error(
-        "{} is damaged at byte {offset}: {detail}; the log cannot be trusted from there on",
+        "{} is damaged at byte {offset}: {detail}; the log cannot be trusted beyond that point",
         file.display()
     )]
     Damaged {
@@ -53,7 +53,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The options are invalid.
-    #[error("the log's options cannot be used: {0}")]
+    #[error("invalid log options: {0}")]
     Options(String),
 }
 

@@ -78,7 +78,7 @@ impl Files {
     pub(super) async fn prepared(&mut self) -> io::Result<Prepared> {
         match self.prepared.recv().await {
             Some(result) => result,
-            None => Err(io::Error::other("the worker that prepares segments has ended")),
+            None => Err(io::Error::other("the worker that preallocates segments has exited")),
         }
     }
 

@@ -47,7 +47,7 @@ impl LogMeasures {
                 took_ms,
                 bytes,
                 also_since_the_last_line = also,
-                "the disk was slow to make the log durable (fdatasync): every command waits for it"
+                "slow fdatasync of the log: every command waits for this sync"
             );
         }
     }

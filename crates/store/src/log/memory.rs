@@ -153,7 +153,7 @@ impl Memory {
     /// Returns the error with which all operations fail after the first I/O error.
     pub(super) fn failed(&self) -> Option<io::Error> {
         let (kind, text) = self.failure.as_ref()?;
-        let text = format!("the log takes nothing more since an earlier write failed: {text}");
+        let text = format!("the log no longer accepts writes because an earlier write failed: {text}");
         Some(io::Error::new(*kind, text))
     }
 
@@ -168,11 +168,11 @@ impl Memory {
         };
         let dense = records.windows(2).all(|pair| pair[1].index.0 == pair[0].index.0 + 1);
         if !dense {
-            return Err("the records of one append must follow one another without a gap".to_owned());
+            return Err("the records of one append must be consecutive".to_owned());
         }
         if first.index < self.first() && self.purged.is_some() {
             return Err(format!(
-                "record {} is older than the first one kept, {}",
+                "record {} precedes the first retained record, {}",
                 first.index,
                 self.first()
             ));
@@ -184,12 +184,12 @@ impl Memory {
         }
         let bytes: usize = records.iter().map(|record| record.payload.len()).sum();
         if bytes > crate::limits::LOG_APPEND_BYTES_MAX {
-            return Err(format!("{bytes} bytes are more than one append may have: split it"));
+            return Err(format!("an append of {bytes} bytes exceeds the size limit: split it"));
         }
         let big = |record: &&Record| record.payload.len() > crate::limits::LOG_RECORD_BYTES_MAX;
         if let Some(record) = records.iter().find(big) {
             return Err(format!(
-                "record {} has {} bytes, more than a record may have",
+                "record {} has {} bytes, which exceeds the size limit",
                 record.index,
                 record.payload.len()
             ));

@@ -136,7 +136,7 @@ impl Log {
         let sizes = limits::LOG_SEGMENT_BYTES_MIN..=limits::LOG_SEGMENT_BYTES_MAX;
         if !sizes.contains(&options.segment_bytes) {
             return Err(Error::Options(format!(
-                "a segment of {} bytes was asked for: give {} to {}",
+                "a segment size of {} bytes is out of range: use {} to {}",
                 options.segment_bytes,
                 sizes.start(),
                 sizes.end()
@@ -220,7 +220,7 @@ impl Log {
             Some(error) => Operation::Refuse(error, done),
             None if from < memory.first() => {
                 let reason = format!(
-                    "everything after {from} was to be removed, but the log begins at {}",
+                    "cannot remove the records from {from} on: the log begins at {}",
                     memory.first()
                 );
                 Operation::Refuse(io::Error::new(io::ErrorKind::InvalidInput, reason), done)
@@ -530,8 +530,8 @@ impl Extent {
                     });
                     continue;
                 }
-                Decoded::Frame(_) => "another record stands there",
-                Decoded::End => "nothing stands there",
+                Decoded::Frame(_) => "found a different record",
+                Decoded::End => "found no record",
                 Decoded::Bad(detail) => detail,
             };
             return Err(Error::Damaged {
@@ -559,7 +559,7 @@ fn require_vote(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(), Err
         false => Err(format::VOTE
             .unreadable(
                 &directory.join(VOTE_FILE),
-                "it is gone, and the log beside it holds records",
+                "the file is missing, but the log contains records",
             )
             .into()),
     }
@@ -575,7 +575,7 @@ fn open_vote(
     let opened = Slots::open(disk, &path, format::VOTE, identity)?;
     if opened.torn {
         warnings.push(format!(
-            "{}: one of the two copies of the vote was torn, and the other one was taken",
+            "{}: one of the two copies of the vote was torn; using the other copy",
             path.display()
         ));
     }

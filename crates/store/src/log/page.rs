@@ -39,8 +39,8 @@ pub fn read_page(page: &Bytes) -> Result<Vec<Record>, PageDamaged> {
         let damaged = |detail| PageDamaged { offset, detail };
         let frame = match Frame::decode(&page[at..], 0, offset) {
             Decoded::Frame(frame) if frame.tag == Tag::Record => frame,
-            Decoded::Frame(_) => return Err(damaged("what stands there is no record")),
-            Decoded::End => return Err(damaged("nothing stands there")),
+            Decoded::Frame(_) => return Err(damaged("the frame is not a record")),
+            Decoded::End => return Err(damaged("found no record")),
             Decoded::Bad(detail) => return Err(damaged(detail)),
         };
         let payload = at + HEADER_BYTES;
@@ -89,7 +89,7 @@ mod tests {
             .collect();
         for cut in (0..page.len()).filter(|cut| !ends.contains(cut)) {
             let read = read_page(&Bytes::copy_from_slice(&page[..cut]));
-            assert!(read.is_err(), "cut to {cut} bytes");
+            assert!(read.is_err(), "truncated to {cut} bytes");
         }
         // A frame is invalid at any offset other than its original one.
         assert!(read_page(&Bytes::copy_from_slice(&page[ends[1]..])).is_err());

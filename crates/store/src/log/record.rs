@@ -157,16 +157,16 @@ impl Frame {
         }
         let payload_bytes = four(header, 0);
         let Some(tag) = Tag::from_number(header[28]) else {
-            return Decoded::Bad("a record of unknown make");
+            return Decoded::Bad("a record has an unknown tag");
         };
         let whole = (payload_bytes as usize)
             .checked_add(HEADER_BYTES)
             .and_then(|bytes| bytes.checked_next_multiple_of(ALIGNMENT));
         let Some(whole) = whole.and_then(|whole| bytes.get(..whole)) else {
-            return Decoded::Bad("a record reaches past the end of the segment");
+            return Decoded::Bad("a record extends past the end of the segment");
         };
         if four(header, 4) != checksum(whole, salt, offset) {
-            return Decoded::Bad("a record's checksum is wrong");
+            return Decoded::Bad("a record's checksum does not match");
         }
         Decoded::Frame(Frame {
             tag,
@@ -239,7 +239,7 @@ mod tests {
         for cut in 1..bytes.len() {
             assert!(
                 matches!(Frame::decode(&bytes[..cut], 5, 128), Decoded::Bad(_)),
-                "cut to {cut}"
+                "truncated to {cut}"
             );
         }
         assert_eq!(Frame::decode(&[0; 40], 5, 128), Decoded::End);

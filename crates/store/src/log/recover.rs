@@ -124,8 +124,8 @@ fn drop_unused(
                         return Err(error.into());
                     }
                     warnings.push(format!(
-                        "{}: the first write to this segment of the log was torn; nothing in it was ever acknowledged, \
-                         and it was removed",
+                        "{}: the first write to this log segment was torn; it contained no acknowledged data and \
+                             has been removed",
                         path.display()
                     ));
                 }
@@ -170,7 +170,10 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<(Arc<dyn File>, Vec<u8>), Error>
     let length = file.len().map_err(Error::disk(path))?;
     if u32::try_from(length).is_err() {
         return Err(format::LOG_SEGMENT
-            .unreadable(path, format!("it has {length} bytes, more than a segment may"))
+            .unreadable(
+                path,
+                format!("it has {length} bytes, which exceeds the maximum segment size"),
+            )
             .into());
     }
     let mut bytes = vec![0; length as usize];
@@ -202,7 +205,7 @@ fn replay(recovered: &mut Recovered, found: &Found, salt: u32, scan: &Scan) -> R
                 replayed.map_err(|expected| Error::Damaged {
                     file: found.path.clone(),
                     offset: u64::from(*offset),
-                    detail: format!("record {index} stands where record {expected} should"),
+                    detail: format!("found record {index} where record {expected} was expected"),
                 })?;
             }
             Tag::Truncate => memory.replay_truncation(index),
@@ -234,7 +237,8 @@ fn settle_last(found: &Found, salt: u32, scan: &Scan, recovered: &mut Recovered)
             .write_all_at(&vec![0; cut], end as u64)
             .map_err(Error::disk(&found.path))?;
         recovered.warnings.push(format!(
-            "{}: the tail of the log was torn at byte {end} ({detail}); {cut} bytes behind that were never acknowledged and do not count",
+            "{}: the tail of the log was torn at byte {end} ({detail}); discarded the following {cut} bytes, \
+                 which were never acknowledged",
             found.path.display()
         ));
     }

@@ -67,7 +67,7 @@ impl Header {
             return Err(LOG_SEGMENT.unreadable(file, "it ends in the middle of its header"));
         };
         if crc32c::crc32c(&bytes[..HEADER_BYTES - 4]) != four(bytes, HEADER_BYTES - 4) {
-            return Err(LOG_SEGMENT.unreadable(file, "its header's checksum is wrong"));
+            return Err(LOG_SEGMENT.unreadable(file, "its header's checksum does not match"));
         }
         let found = Identity {
             cluster: ClusterId(eight(bytes, 16)),
@@ -77,7 +77,10 @@ impl Header {
             return Err(identity.foreign(found, file));
         }
         if eight(bytes, 32) != sequence {
-            let detail = format!("it is segment {} under another's name", eight(bytes, 32));
+            let detail = format!(
+                "its header identifies it as segment {}, which does not match its file name",
+                eight(bytes, 32)
+            );
             return Err(LOG_SEGMENT.unreadable(file, detail));
         }
         let purged = eight(bytes, 48)
@@ -143,7 +146,7 @@ pub(super) fn scan_full(bytes: &[u8], salt: u32, end: u32) -> Result<Scan, Damag
                 at += frame_bytes(frame.payload_bytes as usize) as u32;
             }
             Decoded::End => {
-                let detail = "records are missing that the next segment says are there";
+                let detail = "records are missing according to the next segment's header";
                 return Err(Damage { offset: at, detail });
             }
             Decoded::Bad(detail) => return Err(Damage { offset: at, detail }),

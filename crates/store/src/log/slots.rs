@@ -138,7 +138,7 @@ fn decode(bytes: &[u8], format: &Format, identity: Identity, file: &Path) -> Res
     }
     let known = format.check(bytes, file);
     if crc32c::crc32c(&bytes[..CHECKSUM_AT]) != four(bytes, CHECKSUM_AT) {
-        let wrong = format.unreadable(file, "its checksum is wrong");
+        let wrong = format.unreadable(file, "its checksum does not match");
         return Err(Fault::Torn(known.err().unwrap_or(wrong)));
     }
     known.map_err(Fault::Other)?;

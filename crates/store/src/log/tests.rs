@@ -100,7 +100,7 @@ async fn records_are_readable_before_and_after_reopening() {
         (Index(1), Some((Index(500), Term(1))), Some(Index(500)))
     );
     log.shutdown().await;
-    assert!(segments(&disk).len() > 4, "it rolled over");
+    assert!(segments(&disk).len() > 4, "the log must span several segments");
 
     let Opened { log, warnings } = open(&disk);
     assert_eq!(warnings, Vec::<String>::new());
@@ -197,7 +197,7 @@ async fn next_segment_is_preallocated() {
     assert_eq!(
         disk.syncs(&next) - before,
         1,
-        "header and records go along with one sync"
+        "the header and the records share one sync"
     );
     log.shutdown().await;
     // A preallocated but unused file is deleted rather than treated as a segment.
@@ -378,7 +378,7 @@ async fn writes_are_rejected_after_first_failure() {
     assert!(error.to_string().contains("an earlier write failed"), "{error}");
     assert!(truncate(&log, Some(1)).await.is_err());
     assert!(purge(&log, 1, 1).await.is_err());
-    assert_eq!(disk.syncs(&current), before, "a failed sync is never tried again");
+    assert_eq!(disk.syncs(&current), before, "a failed sync is never retried");
     assert_eq!(log.flushed(), Some(Index(2)));
     log.shutdown().await;
 }
@@ -410,7 +410,7 @@ async fn invalid_operations_leave_log_intact() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
     append(&log, records(5..=6, 1)).await.unwrap();
-    assert_eq!(log.first(), Index(5), "the first index may be any");
+    assert_eq!(log.first(), Index(5), "an empty log accepts any first index");
     let gap = append(&log, records(8..=8, 1)).await.unwrap_err();
     assert_eq!(gap.kind(), io::ErrorKind::InvalidInput);
     assert!(append(&log, vec![record(7, 1, 1), record(9, 1, 1)]).await.is_err());

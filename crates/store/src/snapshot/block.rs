@@ -49,7 +49,7 @@ pub(super) fn body_bytes(head: &[u8; HEAD_BYTES]) -> Result<usize, String> {
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
     if !(1..=SNAPSHOT_BLOCK_BYTES_MAX).contains(&length) {
         return Err(format!(
-            "a block of {length} bytes: at most {SNAPSHOT_BLOCK_BYTES_MAX} are written"
+            "a block declares {length} bytes, but must have at least 1 and at most {SNAPSHOT_BLOCK_BYTES_MAX}"
         ));
     }
     Ok(length - 1)
@@ -59,9 +59,9 @@ pub(super) fn body_bytes(head: &[u8; HEAD_BYTES]) -> Result<usize, String> {
 pub(super) fn check(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Kind, String> {
     let checksum = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     if crc32c::crc32c_append(crc32c::crc32c(&head[8..]), body) != checksum {
-        return Err("a block's checksum is wrong".to_owned());
+        return Err("a block's checksum does not match".to_owned());
     }
-    Kind::of(head[8]).ok_or_else(|| format!("a block of kind {}, which this format does not have", head[8]))
+    Kind::of(head[8]).ok_or_else(|| format!("a block has the unknown kind {}", head[8]))
 }
 
 #[cfg(test)]

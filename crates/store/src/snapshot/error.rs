@@ -19,7 +19,7 @@ pub enum Error {
         detail: String,
     },
     /// The rows that were to be written do not match the state's checksums.
-    #[error("the state's rows are not what they should be at index {index}: {detail}")]
+    #[error("the state's rows are inconsistent at index {index}: {detail}")]
     Rows {
         /// The snapshot's index.
         index: machine::Index,

@@ -85,13 +85,17 @@ impl Reader {
     fn check_end(&self, begin: u64, found: RowSums, end: RowSums) -> Result<(), Error> {
         if found != end || found.digested != self.header.digest.rows {
             let detail = format!(
-                "its {} rows do not sum up to what it says of its {}",
+                "the checksum of its {} rows does not match the one recorded for {} rows",
                 found.rows, end.rows
             );
             return Err(Error::damaged(&self.path, begin, detail));
         }
         if self.file.len().map_err(Error::disk(&self.path))? != self.at {
-            return Err(Error::damaged(&self.path, self.at, "it goes on behind its end"));
+            return Err(Error::damaged(
+                &self.path,
+                self.at,
+                "it has trailing bytes after its last block",
+            ));
         }
         Ok(())
     }
@@ -113,7 +117,7 @@ fn next(file: &dyn File, path: &Path, at: &mut u64) -> Result<(Kind, Bytes), Err
     let mut head = [0; HEAD_BYTES];
     let read = file.read_at(&mut head, begin).map_err(Error::disk(path))?;
     if read < HEAD_BYTES {
-        return Err(damaged("it ends before its end".to_owned()));
+        return Err(damaged("it ends before its last block".to_owned()));
     }
     let bytes = block::body_bytes(&head).map_err(damaged)?;
     let length = file.len().map_err(Error::disk(path))?;

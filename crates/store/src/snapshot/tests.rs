@@ -125,10 +125,10 @@ fn corruption_is_detected() {
         std::fs::write(&path, &flipped).unwrap();
         assert!(read_all(&path).is_err(), "byte {at} flipped");
         std::fs::write(&path, &whole[..at]).unwrap();
-        assert!(read_all(&path).is_err(), "cut to {at} bytes");
+        assert!(read_all(&path).is_err(), "truncated to {at} bytes");
     }
     std::fs::write(&path, [&whole[..], b"x"].concat()).unwrap();
-    assert!(read_all(&path).is_err(), "a byte more");
+    assert!(read_all(&path).is_err(), "one trailing byte");
 }
 
 #[test]

@@ -47,7 +47,7 @@ pub fn write(disk: &dyn Disk, path: &Path, header: &Header, view: &dyn View) -> 
         return Err(Error::Rows {
             index: header.index,
             detail: format!(
-                "they sum up to {:032x}, not to {:032x}",
+                "their checksum is {:032x}, but the digest has {:032x}",
                 sums.digested, header.digest.rows
             ),
         });

@@ -22,7 +22,7 @@ pub enum Error {
         detail: String,
     },
     /// The storage engine failed.
-    #[error("the state's store in {}: {detail}", directory.display())]
+    #[error("the state's storage engine failed in {}: {detail}", directory.display())]
     Store {
         /// The state's directory.
         directory: PathBuf,

@@ -93,7 +93,7 @@ impl FjallBackend {
             })?,
             None => {
                 return Err(STATE
-                    .unreadable(directory, "it holds rows but does not say in which format")
+                    .unreadable(directory, "it contains rows but no format marker")
                     .into());
             }
         }

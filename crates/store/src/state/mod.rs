@@ -71,14 +71,14 @@ pub struct State {
 type Spare = Arc<Mutex<Option<Layer>>>;
 
 /// A frozen set of rows that is to be written to the backend. It does not borrow the state.
-#[must_use = "until it is written and finished, no other checkpoint can begin"]
+#[must_use = "no other checkpoint can begin until this one is written and finished"]
 pub struct Checkpoint {
     backend: Arc<dyn Backend>,
     rows: Arc<Layer>,
 }
 
 /// Proof that a checkpoint is durable.
-#[must_use = "until it is handed to State::finish, its rows stay in memory and no other checkpoint can begin"]
+#[must_use = "its rows stay in memory and no other checkpoint can begin until it is passed to State::finish"]
 pub struct Written {
     rows: Arc<Layer>,
     view: Arc<dyn View>,
@@ -94,7 +94,7 @@ impl Written {
 
 /// The memory of checkpoints that is no longer needed. Dropping it takes time proportional to its rows, so drop it off
 /// the critical path.
-#[must_use = "dropping it takes time: do it away from the apply thread"]
+#[must_use = "dropping it is slow: do it outside the apply thread"]
 pub struct Retired {
     rows: Vec<Arc<Layer>>,
     spare: Spare,

@@ -85,11 +85,11 @@ mod tests {
         drop(first);
         packed.clear();
         let blocks = packed.empty.len();
-        assert_eq!(blocks, 3, "of four, one holds what is kept");
+        assert_eq!(blocks, 3, "one of the four blocks is still referenced");
         let second: Vec<Bytes> = (0..200).map(|_| packed.copy(&[255; 1_000], usize::MAX / 2)).collect();
         assert_eq!(kept, vec![100; 1_000]);
         let again = second.iter().filter(|piece| places.contains(&piece.as_ptr())).count();
-        assert!(again >= 130, "{again} of 200 pieces lie where pieces lay before");
+        assert!(again >= 130, "{again} of 200 values reuse an earlier address");
     }
 
     #[test]

@@ -164,7 +164,7 @@ mod tests {
         let hash = RowHash::of(table, &key, &row);
         let nothing_below = || Ok::<_, ()>(None);
         let before = rows.replace(&HashedKey::new(table, &key), Some((row, hash)), nothing_below);
-        before.expect("below does not fail")
+        before.expect("the backend lookup does not fail")
     }
 
     fn document(rows: &Rows, key: u32) -> Option<&[u8]> {
@@ -184,7 +184,11 @@ mod tests {
         let bytes_of_one = rows.taken[1].bytes();
         assert_eq!(rows.shrink(bytes_of_one).len(), 1);
         assert_eq!((document(&rows, 1), document(&rows, 2)), (Some(&b"second"[..]), None));
-        assert_eq!(put(&mut rows, 2, b"anew"), None, "what lies below is asked again");
+        assert_eq!(
+            put(&mut rows, 2, b"anew"),
+            None,
+            "an evicted key is looked up in the backend again"
+        );
         assert_eq!(document(&rows, 2), Some(&b"anew"[..]));
     }
 
@@ -199,6 +203,6 @@ mod tests {
             rows.shrink(0);
         }
         let places: usize = rows.index.iter().map(HashTable::len).sum();
-        assert!(places < 10_000, "{places} places for no row");
+        assert!(places < 10_000, "{places} index entries remain for evicted rows");
     }
 }

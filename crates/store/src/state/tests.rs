@@ -98,7 +98,7 @@ fn conforms(backend: &dyn Backend) {
         seen < 2
     };
     backend.scan(TableId(1), b"", None, false, &mut visit).unwrap();
-    assert_eq!(seen, 2, "a visitor that has enough is not called again");
+    assert_eq!(seen, 2, "the scan stops when the visitor returns false");
 
     let batch = vec![
         (TableId(1), key("a"), None),
@@ -176,7 +176,10 @@ fn corrupt_large_row_is_never_returned() {
     let directory = tempfile::tempdir().unwrap();
     drop(with_large_rows(directory.path()));
     let file = &files_of(directory.path(), "blobs")[0];
-    assert!(file.metadata().unwrap().len() > 15_000_000, "it holds the rows");
+    assert!(
+        file.metadata().unwrap().len() > 15_000_000,
+        "the blob file contains the rows"
+    );
     flip(file);
     let backend = fjall(directory.path());
     let mut damaged = 0;
@@ -366,7 +369,7 @@ fn ingested_batch_is_atomic_after_crash() {
     let journaled = || used(&std::fs::read(original.join("0.jnl")).unwrap());
     let journaled_before = journaled();
     backend.write(large_batch(1)).unwrap();
-    assert_eq!(journaled(), journaled_before, "it does not go through the journal");
+    assert_eq!(journaled(), journaled_before, "the batch bypasses the journal");
     let before = copy_of(&original, &directory.path().join("before"));
     backend.write(large_batch(2)).unwrap();
     let after = copy_of(&original, &directory.path().join("after"));
@@ -425,7 +428,7 @@ fn ingested_and_journaled_batches_apply_in_order() {
             };
             let held = seen(&*view);
             backend.write(batch).unwrap();
-            assert_eq!(seen(&*view), held, "a view goes on showing what it showed");
+            assert_eq!(seen(&*view), held, "a view is not affected by later writes");
         }
     }
     let expected: Rows = expected.into_iter().collect();
@@ -465,7 +468,7 @@ fn checkpoint_contains_rows_as_of_freeze() {
     assert!(state.dirty_bytes() > 0);
     let checkpoint = state.freeze().unwrap();
     assert_eq!((state.dirty_bytes(), checkpoint.rows()), (0, 2));
-    assert!(state.freeze().is_none(), "one at a time");
+    assert!(state.freeze().is_none(), "only one checkpoint runs at a time");
     state.put(TableId(1), b"a", row(1, "after"));
     state.delete(TableId(1), b"b");
     state.put(TableId(1), b"c", row(1, "after"));
@@ -575,10 +578,7 @@ fn backend_failure_preserves_rows_in_memory() {
     assert_eq!(state.get(TableId(1), b"a").unwrap(), Some(row(1, "x")));
     assert!(state.get(TableId(1), b"b").unwrap_err().to_string().contains("broken"));
     assert!(state.scan(TableId(1), b"", None, false, &mut |_, _| true).is_err());
-    assert!(
-        state.freeze().is_none(),
-        "no later checkpoint passes the one that failed"
-    );
+    assert!(state.freeze().is_none(), "no checkpoint starts after a failed one");
 }
 
 #[test]

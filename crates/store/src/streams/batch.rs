@@ -154,7 +154,7 @@ pub fn whole_bytes(bytes: &[u8]) -> Option<Result<usize, &'static str>> {
     let whole = usize::try_from(length).ok().map(|length| length + UNCOUNTED_BYTES);
     Some(match whole {
         Some(whole) if (HEADER_BYTES..=crate::limits::STREAM_BATCH_BYTES_MAX).contains(&whole) => Ok(whole),
-        Some(_) | None => Err("a batch's length is impossible"),
+        Some(_) | None => Err("batch length is out of range"),
     })
 }
 
@@ -167,7 +167,7 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
     let base = u64::try_from(reader.i64()?).map_err(|_| "a batch's offset is negative")?;
     let length = usize::try_from(reader.i32()?).map_err(|_| "a batch's length is negative")?;
     if length + UNCOUNTED_BYTES < HEADER_BYTES {
-        return Err("a batch's length is less than its header's");
+        return Err("batch length is less than the header size");
     }
     reader.take(4)?; // partition leader epoch
     if reader.take(1)? != MAGIC.to_be_bytes() {
@@ -176,7 +176,7 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
     reader.take(4)?; // checksum
     // The lowest four bits are the compression and the type of timestamps.
     if !matches!(reader.take(2)?, [0, 0..16]) {
-        return Err("a batch has attributes that are never written");
+        return Err("batch has unsupported attributes");
     }
     let last_delta = u32::try_from(reader.i32()?).map_err(|_| "a batch's last offset is negative")?;
     let time = reader.i64()? as u64;
@@ -188,7 +188,7 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
     }
     let next = base
         .checked_add(u64::from(count))
-        .ok_or("a batch's offset is impossible")?;
+        .ok_or("batch offset is out of range")?;
     Ok(Header {
         base: Offset(base),
         next: Offset(next),
@@ -206,13 +206,13 @@ pub fn header(bytes: &[u8]) -> Result<Header, &'static str> {
 pub fn check(bytes: &[u8]) -> Result<Header, &'static str> {
     let header = header(bytes)?;
     let Some(whole) = bytes.get(..header.bytes) else {
-        return Err("a batch is cut short");
+        return Err("batch is truncated");
     };
     let mut reader = Reader {
         bytes: &whole[CHECKSUM_AT..],
     };
     if reader.i32()?.to_be_bytes() != crc32c::crc32c(&whole[CHECKSUM_AT + 4..]).to_be_bytes() {
-        return Err("a batch's checksum is wrong");
+        return Err("batch checksum mismatch");
     }
     Ok(header)
 }
@@ -224,11 +224,11 @@ pub fn check(bytes: &[u8]) -> Result<Header, &'static str> {
 pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
     let header = header(batch)?;
     if batch[CHECKSUM_AT + 5] != 0 {
-        return Err("a batch of events has attributes that only producers write");
+        return Err("event batch has attributes that are valid only in a producer's batch");
     }
     let records = batch.get(HEADER_BYTES..header.bytes);
     let mut reader = Reader {
-        bytes: records.ok_or("a batch is cut short")?,
+        bytes: records.ok_or("batch is truncated")?,
     };
     let mut events = Vec::new();
     for at in 0..u64::from(header.count) {
@@ -237,7 +237,7 @@ pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
         record.take(1)?; // attributes
         let time_delta = record.varint()?;
         if u64::try_from(record.varint()?) != Ok(at) {
-            return Err("a record's offset is not its place");
+            return Err("record offset does not match its position in the batch");
         }
         let key = match record.varint()? {
             -1 => None,
@@ -259,12 +259,12 @@ pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
     }
     match reader.bytes {
         [] => Ok(events),
-        [..] => Err("bytes are left over in a batch"),
+        [..] => Err("batch has trailing bytes"),
     }
 }
 
-const LENGTH: &str = "a length in a record is impossible";
-const VERSION: &str = "the version that a record says is none";
+const LENGTH: &str = "record contains an invalid length";
+const VERSION: &str = "record has an invalid version header";
 
 struct Reader<'a> {
     bytes: &'a [u8],
@@ -272,7 +272,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], &'static str> {
-        let (taken, rest) = self.bytes.split_at_checked(count).ok_or("a batch is cut short")?;
+        let (taken, rest) = self.bytes.split_at_checked(count).ok_or("batch is truncated")?;
         self.bytes = rest;
         Ok(taken)
     }
@@ -306,10 +306,10 @@ impl<'a> Reader<'a> {
         match self.varint()? {
             0 => return Ok(EVENT_VERSION_FIRST),
             1 => {}
-            _ => return Err("a record has headers that are never written"),
+            _ => return Err("record has an unsupported number of headers"),
         }
         if self.counted()? != VERSION_HEADER {
-            return Err("a record has a header that is never written");
+            return Err("record has an unknown header");
         }
         let text = std::str::from_utf8(self.counted()?).map_err(|_| VERSION)?;
         match text.parse() {

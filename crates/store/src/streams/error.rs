@@ -26,7 +26,8 @@ pub enum Error {
     },
     /// The stream's files end before the offset that the state records.
     #[error(
-        "{} ends before event {holds} at byte {offset}, and the state speaks of events up to {wanted}: files of the stream were lost",
+        "{} ends before event {holds} at byte {offset}, but the state expects events up to {wanted}: stream \
+             files are missing",
         file.display()
     )]
     Short {
@@ -40,17 +41,17 @@ pub enum Error {
         wanted: Offset,
     },
     /// The requested events precede the stream's start offset.
-    #[error("stream {stream} begins with event {start}: those before are removed")]
+    #[error("stream {stream} starts at event {start}: earlier events have been trimmed")]
     Trimmed {
         stream: String,
         /// Start offset of the stream. The event at this offset may not exist yet.
         start: Offset,
     },
     /// The stream name is invalid.
-    #[error("{0:?} cannot name a stream: use a-z 0-9 - _ and dots, a letter first")]
+    #[error("{0:?} is not a valid stream name: use a-z, 0-9, '-', '_' and '.', and start with a letter or digit")]
     Name(String),
     /// An event was appended out of order.
-    #[error("the next event of stream {stream} is {expected}, and {found} was appended")]
+    #[error("stream {stream} expects event {expected} next, but event {found} was appended")]
     Order {
         stream: String,
         /// The stream's next offset.

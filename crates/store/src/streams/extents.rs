@@ -75,7 +75,7 @@ impl Listing {
                     Some((of, digest)) if *of == bytes => *digest,
                     Some(_) | None => {
                         let digest = digest_of(disk, path, bytes)?
-                            .ok_or_else(|| Error::damaged(path, bytes, "the file is shorter than it was"))?;
+                            .ok_or_else(|| Error::damaged(path, bytes, "the file has been truncated"))?;
                         check_segment(disk, base, end, path, bytes)?;
                         digest
                     }
@@ -120,7 +120,7 @@ impl Listed {
 fn check_segment(disk: &dyn Disk, base: Offset, end: Offset, path: &Path, bytes: u64) -> Result<(), Error> {
     let (found, reached) = segment::scan(disk, path, base, end)?;
     if reached != end || found.bytes != bytes {
-        let detail = format!("it ends before event {reached}, and should go on to event {end}");
+        let detail = format!("the segment ends before event {reached}, but should continue to event {end}");
         return Err(Error::damaged(path, found.bytes, detail));
     }
     Ok(())
@@ -219,7 +219,7 @@ fn place_one(disk: &dyn Disk, home: &Path, segment: &SegmentExtent, from: &Path)
             return Err(Error::damaged(
                 from,
                 0,
-                "the segment that the snapshot names is not here",
+                "a segment that the snapshot requires is missing",
             ));
         }
         disk.rename(from, &to).map_err(Error::disk(&to))?;

@@ -323,7 +323,7 @@ impl StreamReader {
                 return Ok((at + part.start as u64, Fetched { batches, next }));
             }
             if read == left || read < asked {
-                return Err(damaged(part.stop, "the file ends within a batch"));
+                return Err(damaged(part.stop, "the file ends in the middle of a batch"));
             }
             at += part.stop as u64;
             base = part.next;
@@ -394,7 +394,7 @@ fn part(bytes: &[u8], base: Offset, range: &Range<Offset>, bytes_max: usize) -> 
         }
         let header = batch::check(rest).map_err(|detail| (part.stop, detail))?;
         if header.base != part.next {
-            return Err((part.stop, "another event stands there than the one that should"));
+            return Err((part.stop, "batch has an unexpected base offset"));
         }
         if taken > 0 && header.base >= range.end {
             return Ok(part);

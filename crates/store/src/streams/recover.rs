@@ -43,8 +43,9 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
         for (at, base) in bases.iter().enumerate() {
             let path = segment::path(directory, *base);
             if reached != *base {
-                let detail =
-                    format!("it begins with event {base}, and event {reached} should come next: a segment was lost");
+                let detail = format!(
+                    "the segment starts at event {base}, but event {reached} was expected: a segment is missing"
+                );
                 return Err(Error::damaged(&path, 0, detail));
             }
             let (segment, next) = segment::scan(disk, &path, *base, end)?;
@@ -122,7 +123,7 @@ fn whole(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
     Err(Error::damaged(
         &segment.path,
         segment.bytes,
-        "the file goes on behind the events that the state knows",
+        "the file has unexpected data after its last batch",
     ))
 }
 

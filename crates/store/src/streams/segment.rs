@@ -117,7 +117,7 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
     STREAM_SEGMENT.check(head, path)?;
     if head != header(base) {
         return Err(STREAM_SEGMENT
-            .unreadable(path, "its header is damaged, or it has another segment's name")
+            .unreadable(path, "its header is damaged or does not match the file name")
             .into());
     }
     let mut index = Index::default();
@@ -127,11 +127,14 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
     while next < end && position < length {
         let batch = window.batch(position)?;
         if batch.base != next {
-            let detail = format!("event {} stands where event {next} should", batch.base);
+            let detail = format!("found event {} where event {next} was expected", batch.base);
             return Err(Error::damaged(path, position, detail));
         }
         if batch.next > end {
-            let detail = format!("the state ends at event {end}, within the batch up to {}", batch.next);
+            let detail = format!(
+                "the state's end offset {end} is inside the batch that ends at {}",
+                batch.next
+            );
             return Err(Error::damaged(path, position, detail));
         }
         index.note(batch.base, position, last);
@@ -196,7 +199,7 @@ impl<'a> Window<'a> {
         let damaged = |detail: &str| Error::damaged(path, position, detail);
         let whole = batch::whole_bytes(self.at(position, batch::HEADER_BYTES)?);
         let whole = whole
-            .ok_or_else(|| damaged("the file ends within a batch"))?
+            .ok_or_else(|| damaged("the file ends in the middle of a batch"))?
             .map_err(damaged)?;
         batch::check(self.at(position, whole)?).map_err(damaged)
     }

@@ -7,7 +7,7 @@ use environment::{Disk, File};
 use super::Error;
 
 /// A job that syncs the stream data written before its creation. It does not borrow the streams.
-#[must_use = "what was written is durable only once this has run"]
+#[must_use = "the data is not durable until the job has run"]
 pub struct SyncJob {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) files: BTreeMap<PathBuf, Option<Arc<dyn File>>>,

@@ -198,7 +198,11 @@ async fn truncated_streams_are_recreated_identically() {
         let reader = streams.reader();
         assert_eq!(reader.end(STREAM), Some(Offset(end)));
         assert!(files(&disk) == files_of(end), "cut to {end}");
-        assert_eq!(reader.end("ledger.other"), None, "what is not named is removed");
+        assert_eq!(
+            reader.end("ledger.other"),
+            None,
+            "streams without a position are removed"
+        );
         assert_eq!(all(&reader, STREAM, 1000), expected(0..end));
         assert_eq!(
             disk.paths()
@@ -471,7 +475,7 @@ async fn waiters_wake_on_append_and_close() {
     fill(&mut streams, STREAM, 3);
     within(first).await;
     tokio::task::yield_now().await;
-    assert!(second.try_recv().is_err(), "the end must pass it");
+    assert!(second.try_recv().is_err(), "the end must exceed the awaited offset");
     fill(&mut streams, STREAM, 6);
     within(second).await;
     within(wait(0)).await;

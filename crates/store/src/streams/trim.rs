@@ -22,7 +22,7 @@ pub struct Trimmed {
 }
 
 /// A job that deletes files that are no longer needed. It does not borrow the streams.
-#[must_use = "the files are still there until this has run"]
+#[must_use = "the files are not deleted until the job has run"]
 pub struct Removal {
     disk: Arc<dyn Disk>,
     files: Vec<PathBuf>,

@@ -5,119 +5,151 @@ impl Code {
     #[must_use]
     pub fn advice(self) -> &'static str {
         match self {
-            Code::Unrecognised => "Bring the client up to the release of the nodes.",
+            Code::Unrecognised => "Upgrade the client to the release that the nodes run.",
             Code::UnknownApplication => "Check the name against GET /v1/apps, or install the application.",
-            Code::UnknownCommand => "Check the name against the manifest of the version in force: GET /v1/apps/{app}.",
+            Code::UnknownCommand => "Check the name against the manifest of the active version: GET /v1/apps/{app}.",
             Code::UnknownCommandVersion => {
-                "Send a version of the command that the manifest of the version in force names: GET /v1/apps/{app}."
+                "Send a version of the command that the manifest of the active version declares: GET \
+                     /v1/apps/{app}."
             }
             Code::ApplicationTrapped => {
-                "This is a defect of the application: keep the payload, and bring it to whoever writes the application."
+                "This is a bug in the application. Report it to the application's developers, with the payload."
             }
-            Code::FuelExhausted => "Ask for less in one command or query, or have the application do less for it.",
-            Code::DepthExhausted => "Nest the payload less deeply, or have the application call less deeply.",
+            Code::FuelExhausted => {
+                "Request less work in one command or query, or make the application do less work for it."
+            }
+            Code::DepthExhausted => "Reduce the nesting of the payload, or the call depth of the application.",
             Code::ApplicationMisuse => {
-                "This is a defect of the application: it wrote, read or emitted what its manifest does not name."
+                "This is a bug in the application: it wrote, read or emitted something that its manifest does \
+                     not declare."
             }
-            Code::EffectsTooLarge => "Split the command into several that write and emit less each.",
+            Code::EffectsTooLarge => "Split the command into several commands that each write and emit less.",
             Code::MigrationFailed => {
-                "The detail names row and shapes: mend the row, or the application's migrate in a further version."
+                "The detail names the row and the shapes. Fix the row, or fix the application's migrate function \
+                     in a new version."
             }
             Code::CastFailed => {
-                "The detail names payload and program: send a version that is taken as it is, or mend the program in a further version."
+                "The detail names the payload and the program. Send a version that needs no conversion, or fix \
+                     the program in a new version."
             }
             Code::EntrySkipped => {
-                "Look whether it is still wanted, and send it under a new sequence once the nodes run a binary that is mended."
+                "If the command is still needed, send it with a new sequence number once the nodes run a fixed \
+                     binary."
             }
-            Code::SequenceReused => "Count on from the last sequence that was sent, or open another session.",
+            Code::SequenceReused => "Continue after the last sequence number that was sent, or open a new session.",
             Code::PermissionDenied => {
-                "Ask an administrator for the right that the detail names: seachange role check says who has it, and why."
+                "Ask an administrator for the permission that the detail names. seachange role check shows who \
+                     has it, and why."
             }
             Code::Unauthenticated => {
-                "Send a token (Authorization: Bearer TOKEN) or connect with a certificate; the node's log says why one is not taken."
+                "Send a token (Authorization: Bearer TOKEN) or connect with a certificate. If it is rejected, \
+                     the node's log has the reason."
             }
-            Code::ServedElsewhere => "Send it to the cluster that GET /v1/migrations names as the source.",
-            Code::NotLeader => "Send it to the node that leader_http names, or leave it to any node to pass on.",
+            Code::ServedElsewhere => "Send the request to the cluster that GET /v1/migrations lists as the source.",
+            Code::NotLeader => "Send the request to the node in leader_http, or let any node forward it.",
             Code::NoLeader => {
-                "Repeat it after a pause. If it stays so, see GET /v1/status: a majority of the voters must be up and \
-                 reach each other."
+                "Retry after a delay. If the error persists, check GET /v1/status: a majority of the voters must \
+                     be running and able to reach each other."
             }
             Code::OutcomeUnknown => {
-                "Repeat it with the same session and sequence if it carried them; if not, look at the state before you \
-                 send it again."
+                "If the request had a session and sequence number, retry with the same ones. Otherwise, check \
+                     whether it took effect before you send it again."
             }
-            Code::SessionExpired => "Look at the state, then open a new session (POST /v1/sessions) and go on in that.",
-            Code::Overloaded => "Repeat it after a pause, and keep fewer requests in flight.",
-            Code::TooLarge => "Send less at once: the detail names the limit.",
-            Code::Malformed => "Mend the request: the detail says what is wrong with it, and where.",
-            Code::Unavailable => "Send it to another node: GET /v1/members lists them.",
+            Code::SessionExpired => {
+                "Check whether the command took effect, then open a new session (POST /v1/sessions) and continue \
+                 with it."
+            }
+            Code::Overloaded => "Retry after a delay, and keep fewer requests in flight.",
+            Code::TooLarge => "Send less data per request. The detail names the limit.",
+            Code::Malformed => "Fix the request. The detail describes the error and its location.",
+            Code::Unavailable => "Send the request to another node. GET /v1/members lists the nodes.",
             Code::ReadUnconfirmed => {
-                "Read again after a pause, or with consistency=stale if what this node has is good enough."
+                "Retry after a delay, or use consistency=stale if this node's local state is sufficient."
             }
-            Code::VersionUnsupported => "Use a client of the nodes' release, or of one next to it.",
-            Code::WrongCluster => "Check the address: the node answers for another cluster than the one meant.",
+            Code::VersionUnsupported => "Use a client from the same release as the nodes, or from an adjacent release.",
+            Code::WrongCluster => "Check the address: the node belongs to a different cluster than the intended one.",
             Code::Internal => {
-                "Please report it with the node's log. Repeat a write only under its session and sequence."
+                "Please report this error with the node's log. Retry a write only with the same session and \
+                     sequence number."
             }
-            Code::Timeout => "Read again, or at another node.",
+            Code::Timeout => "Retry the read, possibly on another node.",
             Code::NotFound => "Check the path against GET /v1/openapi.json.",
-            Code::MethodNotAllowed => "Use a method that the header Allow names.",
-            Code::UnsupportedMediaType => "Send the body in a content type that the detail names.",
+            Code::MethodNotAllowed => "Use one of the methods in the Allow header.",
+            Code::UnsupportedMediaType => "Send the body with one of the content types that the detail lists.",
             Code::ForeignSite => {
-                "Ask from the node's own page or from a program; name sites of yours with seachange serve --allowed-hosts."
+                "Send the request from the node's own web page or from a program. To allow your own sites, use \
+                     seachange serve --allowed-hosts."
             }
             Code::UnknownHost => {
-                "Ask for localhost or the node's address; name those of proxies with seachange serve --allowed-hosts."
+                "Use localhost or the node's address. To allow the host names of proxies, use seachange serve \
+                     --allowed-hosts."
             }
             Code::DiskDamaged => {
-                "Nothing, mostly: the node rebuilds its state and streams by itself. If its log is damaged it stops: run \
-                 seachange rebuild and start it again."
+                "Usually no action is needed, because the node rebuilds its state and streams automatically. If \
+                     its log is damaged, it stops: run seachange rebuild and start it again."
             }
             Code::DiskFull => {
-                "Make room on the node's disk: it takes writes again by itself. Streams can be trimmed, changes taken back."
+                "Free space on the node's disk; the node then accepts writes again automatically. You can still \
+                     trim streams and revert changes."
             }
             Code::FeedOff => {
-                "Switch it on with PUT /v1/apps/{app}/tables/{table}/changes, or follow the table with `seachange watch`."
+                "Enable the feed with PUT /v1/apps/{app}/tables/{table}/changes, or follow the table with \
+                     `seachange watch`."
             }
-            Code::ChangesGone => "Begin again with the rows as they are: ask without from and cursor.",
+            Code::ChangesGone => "Start again from the current rows: send the request without from and cursor.",
             Code::UnknownIndex => "Check the name: GET /v1/apps/{app}/tables lists each table's indexes.",
             Code::UnknownTable => "Check the name against GET /v1/apps/{app}/tables.",
             Code::UnknownStream => "Check the name against GET /v1/streams: a stream is named APPLICATION.NAME.",
-            Code::UnknownQuery => "Check the name against the manifest of the version in force: GET /v1/apps/{app}.",
-            Code::UnknownChange => "Check the number against GET /v1/changes; old changes are no longer kept.",
-            Code::RowNotFound => "Nothing, if it may be missing; else check the key.",
-            Code::PreconditionFailed => "Read the document, and write it again with the ETag that came with it.",
+            Code::UnknownQuery => "Check the name against the manifest of the active version: GET /v1/apps/{app}.",
+            Code::UnknownChange => "Check the id against GET /v1/changes. Old changes are not retained.",
+            Code::RowNotFound => "No action is needed if the row may be absent. Otherwise, check the key.",
+            Code::PreconditionFailed => "Read the document again, and retry the write with its current ETag.",
             Code::DocumentInvalid => {
-                "The detail says where it does not fit: GET /v1/collections/{collection} shows the schema."
+                "The detail names the invalid part. GET /v1/collections/{collection} shows the schema."
             }
             Code::DocumentDuplicate => {
-                "The detail names the other one: change one of the two, or the collection's index."
+                "The detail names the other document. Change one of the two documents, or the collection's index."
             }
-            Code::UnknownConsumer => "Check the name against GET /v1/consumers: the first commit makes a consumer.",
-            Code::ConsumerMoved => "Read where it stands, and commit from there: somebody else reads under its name.",
-            Code::ConsumerGoesBack => "Commit forward, or say \"reset\": true if its events are to be read again.",
-            Code::TooManyConsumers => {
-                "Remove consumers that nobody uses: GET /v1/consumers shows when each was moved last."
+            Code::UnknownConsumer => {
+                "Check the name against GET /v1/consumers. A consumer is created by its first commit."
             }
-            Code::ConsumerInvalid => "Give it a name of a-z, 0-9, - and _, a letter first.",
-            Code::OffsetPastEnd => "Name an offset that is not beyond the stream's end: GET /v1/streams shows it.",
+            Code::ConsumerMoved => {
+                "Another client uses the same consumer name. Read the consumer's current position, and commit from \
+                 there."
+            }
+            Code::ConsumerGoesBack => "Commit a later offset, or set \"reset\": true to read the events again.",
+            Code::TooManyConsumers => "Remove unused consumers. GET /v1/consumers shows when each was last moved.",
+            Code::ConsumerInvalid => "Use a name that starts with a letter and contains only a-z, 0-9, - and _.",
+            Code::OffsetPastEnd => {
+                "Use an offset that is not beyond the end of the stream, which GET /v1/streams shows."
+            }
             Code::EventsTrimmed => {
-                "Go on with the first event that is there, which first_offset names; the ones before are gone for good."
+                "Continue with the first retained event, at first_offset. Earlier events are permanently deleted."
             }
-            Code::UnknownSnapshot => "Make one with POST /v1/snapshots, and read its files at the node that made it.",
-            Code::CopyUnderWay => "Repeat it once the other copy has ended, or copy off another member.",
+            Code::UnknownSnapshot => {
+                "Create a snapshot with POST /v1/snapshots, and read its files from the node that created it."
+            }
+            Code::CopyUnderWay => "Retry after the other copy has ended, or copy from another member.",
             Code::EventVersionUnserved => {
-                "Ask for the version in which events are emitted (GET /v1/apps/{app}), or bring a version of the application \
-                 whose manifest has a downcast."
+                "Request the version in which the events are emitted (GET /v1/apps/{app}), or upgrade to an \
+                     application version whose manifest has a downcast."
             }
-            Code::UnknownCopy => "Begin the copy again: POST /v1/copies.",
-            Code::EntriesPurged => "Begin the copy again: POST /v1/copies names the snapshots to begin with.",
-            Code::ModuleInvalid => "Mend the module: the detail says what it must not be, hold or import.",
-            Code::ModuleDigestMismatch => "Send it again: its bytes changed on the way, or the digest is wrong.",
-            Code::ModuleIncomplete => "Send the module again (PUT /v1/modules/{sha256}): what came stays an hour.",
-            Code::ManifestInvalid => "Mend the manifest: the detail says where it contradicts itself.",
-            Code::SkipRefused => "The detail says why; seachange status shows where each node stands.",
-            Code::ChangeRefused => "The detail says what stands against it; GET /v1/changes shows what runs.",
+            Code::UnknownCopy => "Start the copy again with POST /v1/copies.",
+            Code::EntriesPurged => {
+                "Start the copy again with POST /v1/copies, which lists the snapshots to start from."
+            }
+            Code::ModuleInvalid => {
+                "Fix the module. The detail names the property, content or import that is not allowed."
+            }
+            Code::ModuleDigestMismatch => {
+                "Upload the module again. Either it was corrupted in transit, or the digest is wrong."
+            }
+            Code::ModuleIncomplete => {
+                "Upload the module again (PUT /v1/modules/{sha256}). A partial upload is retained for one hour."
+            }
+            Code::ManifestInvalid => "Fix the manifest. The detail describes the inconsistency.",
+            Code::SkipRefused => "The detail gives the reason. seachange status shows the state of each node.",
+            Code::ChangeRefused => "The detail gives the reason. GET /v1/changes lists the changes in progress.",
         }
     }
 }

@@ -3,7 +3,7 @@
 pub enum FrameError {
     /// The frame exceeds the size limit, or is shorter than its header.
     #[error(
-        "a frame of {bytes} bytes: it must have between {} and {}",
+        "invalid frame length of {bytes} bytes: it must be between {} and {}",
         super::raw::HEADER_BYTES,
         super::super::limits::FRAME_BYTES_MAX
     )]
@@ -13,12 +13,12 @@ pub enum FrameError {
     },
     /// The remote side is an HTTP server.
     #[error(
-        "an answer in HTTP: a proxy or another server is at that address, not a node of Seachange; name a node's own address, or \
-         have the proxy pass on TCP as it is"
+        "received an HTTP response: the address belongs to a proxy or another server, not to a Seachange node; \
+             use a node's own address, or configure the proxy for TCP passthrough"
     )]
     Http,
     /// The frame's kind is unknown to this binary, or is not valid in this direction.
-    #[error("a frame of kind {0}, which is not taken here")]
+    #[error("unexpected frame of kind {0}")]
     Kind(u8),
     /// The body is not valid for the frame's kind.
     #[error("a frame of kind {kind} is malformed at byte {at} of its body: {what}")]

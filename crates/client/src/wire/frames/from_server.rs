@@ -147,7 +147,7 @@ impl Reply {
                 Outcome::Failed(Failure { code, detail })
             }
             outcome::SESSION_EXPIRED => Outcome::SessionExpired,
-            _ => return Err(reader.invalid("an outcome that is not known")),
+            _ => return Err(reader.invalid("unknown outcome")),
         };
         Ok(Reply { index, outcome })
     }
@@ -179,7 +179,7 @@ impl HelloAnswer {
         let leader_http = reader.option(Reader::name)?;
         let count = reader.varint()?;
         if count > limits::HELLO_ADDRESSES_MAX as u64 {
-            return Err(reader.invalid("more addresses than there may be"));
+            return Err(reader.invalid("too many addresses"));
         }
         let members_http = (0..count).map(|_| reader.name()).collect::<Result<_, _>>()?;
         // Nodes of the first release send no further fields.

@@ -34,7 +34,7 @@ impl<'a> Reader<'a> {
                 self.at += count;
                 Ok(bytes)
             }
-            None => Err(self.invalid("it ends in the middle of a value")),
+            None => Err(self.invalid("the body ends in the middle of a value")),
         }
     }
 
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         let count = self.varint()?;
         match usize::try_from(count) {
             Ok(count) => self.take(count),
-            Err(_) => Err(self.invalid("a length reaches past the end")),
+            Err(_) => Err(self.invalid("a length exceeds the end of the body")),
         }
     }
 
@@ -83,11 +83,11 @@ impl<'a> Reader<'a> {
     pub(super) fn text(&mut self, bytes_max: usize) -> Result<String, FrameError> {
         let slice = self.slice()?;
         if slice.len() > bytes_max {
-            return Err(self.invalid("a text is longer than it may be"));
+            return Err(self.invalid("a string is too long"));
         }
         match std::str::from_utf8(slice) {
             Ok(text) => Ok(text.to_owned()),
-            Err(_) => Err(self.invalid("a text is not UTF-8")),
+            Err(_) => Err(self.invalid("a string is not valid UTF-8")),
         }
     }
 
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
     pub(super) fn end(&self) -> Result<(), FrameError> {
         match self.frame.body.len() - self.at {
             0 => Ok(()),
-            _ => Err(self.invalid("bytes are left over")),
+            _ => Err(self.invalid("unexpected trailing bytes")),
         }
     }
 }

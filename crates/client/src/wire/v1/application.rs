@@ -73,7 +73,7 @@ impl TryFrom<CodeSourceJson> for CodeSource {
                 meter: from.meter,
             }),
             (None, true) => Ok(CodeSource::Native),
-            (Some(_), true) => Err("code is a module or native, not both: leave one of them out"),
+            (Some(_), true) => Err("code cannot be both a module and native: specify only one of them"),
             (None, false) => Err(r#"code names no source: give {"module":"<sha256>"} or {"native":true}"#),
         }
     }

@@ -64,7 +64,9 @@ pub(super) fn value_from(what: &str, value: Value) -> Result<Bytes, String> {
         (Some(raw), None) => Ok(Bytes::copy_from_slice(raw.get().as_bytes())),
         (None, Some(text)) => decode(what, &text),
         (None, None) => Ok(Bytes::new()),
-        (Some(_), Some(_)) => Err(format!("{what} and {what}_base64 exclude each other: give one of them")),
+        (Some(_), Some(_)) => Err(format!(
+            "{what} and {what}_base64 are mutually exclusive: specify only one of them"
+        )),
     }
 }
 
@@ -85,14 +87,14 @@ pub(super) fn key_from(key: Key) -> Result<Option<Bytes>, String> {
         (Some(text), None) => Ok(Some(text.into())),
         (None, Some(text)) => decode("key", &text).map(Some),
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err("key and key_base64 exclude each other: give one of them".into()),
+        (Some(_), Some(_)) => Err("key and key_base64 are mutually exclusive: specify only one of them".into()),
     }
 }
 
 fn decode(what: &str, text: &str) -> Result<Bytes, String> {
     match STANDARD.decode(text) {
         Ok(bytes) => Ok(bytes.into()),
-        Err(error) => Err(format!("{what}_base64 is not base64: {error}")),
+        Err(error) => Err(format!("{what}_base64 is not valid base64: {error}")),
     }
 }
 

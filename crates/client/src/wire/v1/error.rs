@@ -73,16 +73,17 @@ mod tests {
 
     const PAGE_HEAD: &str = "# Errors
 
-Every error of the public API: what it means, and what to do. Codes are stable. HTTP answers carry them in a problem (RFC
-9457, `application/problem+json`), frames by their number, and every node explains them at `/v1/errors/{code}`.
+This page lists every error of the public API, with its meaning and the recommended action. Codes are stable. HTTP
+responses carry the code in a problem document (RFC 9457, `application/problem+json`), and the binary protocol carries its
+number. Every node also describes each code at `/v1/errors/{code}`.
 
-| retry | meaning for programs |
+| Retry rule | Meaning for clients |
 |---|---|
-| no | the same request gives the same answer |
-| elsewhere | nothing was done: repeat it at another node |
-| later | nothing was done: repeat it after a pause |
-| same_claim | it may have been done: repeat only what reads, or what carries the same session and sequence |
+| no | A retry gives the same result. |
+| elsewhere | The request had no effect. Retry it on another node. |
+| later | The request had no effect. Retry it after a delay. |
+| same_claim | The request may have taken effect. Retry only reads, and writes that carry the same session and sequence number. |
 
-A test writes this page from `crates/client/src/wire/code.rs`.
+A test generates this page from `crates/client/src/wire/code.rs`.
 ";
 }

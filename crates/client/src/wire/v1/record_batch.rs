@@ -48,7 +48,7 @@ pub fn whole_bytes(bytes: &[u8]) -> Result<Option<usize>, &'static str> {
     let whole = usize::try_from(i32::from_be_bytes(*length)).map(|length| length + UNCOUNTED_BYTES);
     match whole {
         Ok(whole) if (HEADER_BYTES..=BATCH_BYTES_MAX).contains(&whole) => Ok(Some(whole)),
-        Ok(_) | Err(_) => Err("a batch's length is impossible"),
+        Ok(_) | Err(_) => Err("a batch's length is out of range"),
     }
 }
 
@@ -81,26 +81,26 @@ impl RecordBatch {
     /// Returns a description of the problem if the batch is malformed or uses unsupported features.
     pub fn open(batch: &Bytes) -> Result<RecordBatch, &'static str> {
         if batch.len() < HEADER_BYTES {
-            return Err("a batch is cut short");
+            return Err("a batch is truncated");
         }
         let mut header = Cursor { bytes: batch };
         let base = u64::try_from(header.i64()?).map_err(|_| "a batch's offset is negative")?;
         header.take(4 + 4)?; // length, partition leader epoch
         if header.take(1)? != [MAGIC] {
-            return Err("a batch is not of format 2");
+            return Err("a batch is not in format v2");
         }
         if header.i32()? as u32 != crc32c::crc32c(&batch[UNCHECKED_BYTES..]) {
             return Err("a batch's checksum is wrong");
         }
         if header.take(2)? != [0, 0] {
-            return Err("a batch is compressed, or has other attributes that this client does not know");
+            return Err("a batch is compressed or has other attributes that this client does not support");
         }
         header.take(4)?; // last offset delta
         let time_ms = header.i64()? as u64;
         header.take(8 + 8 + 2 + 4)?; // largest timestamp, producer, its epoch, sequence
         let left = u32::try_from(header.i32()?).map_err(|_| "a batch's count is negative")?;
         if base.checked_add(u64::from(left)).is_none() {
-            return Err("a batch's offset is impossible");
+            return Err("a batch's offset is out of range");
         }
         Ok(RecordBatch {
             batch: batch.clone(),
@@ -122,7 +122,7 @@ impl RecordBatch {
         record.take(1)?; // attributes
         let time_ms = self.time_ms.wrapping_add(record.varint()? as u64);
         if u64::try_from(record.varint()?) != Ok(self.next - self.base) {
-            return Err("a record's offset is not its place");
+            return Err("a record's offset does not match its position in the batch");
         }
         let key = match record.varint()? {
             -1 => None,
@@ -156,7 +156,7 @@ impl Iterator for RecordBatch {
     }
 }
 
-const LENGTH: &str = "a length in a record is impossible";
+const LENGTH: &str = "a record contains an invalid length";
 
 struct Cursor<'a> {
     bytes: &'a [u8],
@@ -164,7 +164,7 @@ struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], &'static str> {
-        let (taken, rest) = self.bytes.split_at_checked(count).ok_or("a batch is cut short")?;
+        let (taken, rest) = self.bytes.split_at_checked(count).ok_or("a batch is truncated")?;
         self.bytes = rest;
         Ok(taken)
     }
@@ -202,7 +202,7 @@ impl<'a> Cursor<'a> {
                 let text = std::str::from_utf8(value).ok();
                 version = text
                     .and_then(|text| text.parse().ok())
-                    .ok_or("a record's version is no number")?;
+                    .ok_or("a record's version is not a number")?;
             }
         }
         Ok(version)

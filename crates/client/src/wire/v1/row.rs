@@ -38,7 +38,7 @@ impl fmt::Display for Consistency {
 
 /// The error for a string that is not the name of a consistency level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no consistency: give linearizable or stale")]
+#[error("invalid consistency {0:?}: use linearizable or stale")]
 pub struct InvalidConsistency(pub String);
 
 impl FromStr for Consistency {

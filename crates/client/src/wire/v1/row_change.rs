@@ -143,7 +143,7 @@ impl TryFrom<RowChangeJson> for RowChange {
         let document = content::value_from("document", (from.document, from.document_base64))?;
         let document = (!from.deleted).then_some((from.shape.unwrap_or(1), document));
         if key.is_none() != from.complete {
-            return Err("a change has a key, or `complete`".to_owned());
+            return Err("a change must have either a key or `complete`".to_owned());
         }
         let by = from.command.zip(from.place).map(|(command, place)| ChangedBy {
             place,

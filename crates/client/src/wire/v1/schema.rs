@@ -30,7 +30,7 @@ impl utoipa::PartialSchema for Code {
         utoipa::openapi::ObjectBuilder::new()
             .schema_type(utoipa::openapi::Type::String)
             .description(Some(
-                "The stable name of an error: what programs go by. GET /v1/errors explains each.",
+                "The stable, machine-readable name of an error. GET /v1/errors describes each code.",
             ))
             .enum_values(Some(Code::ALL.iter().map(|code| code.name())))
             .into()

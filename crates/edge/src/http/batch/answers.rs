@@ -41,7 +41,7 @@ impl Answers {
             None => {
                 return Err(Refusal::new(
                     Code::Internal,
-                    "the batch ended without an answer: please report this",
+                    "the batch ended without a result: please report this bug",
                 ));
             }
         };

@@ -195,7 +195,7 @@ impl Course {
                 self.take(api, lines).await
             }
             BatchForwarded::NothingDone(why) => {
-                tracing::debug!(address = to.1, why, "a forwarded batch was not taken");
+                tracing::debug!(address = to.1, why, "a forwarded batch was not accepted");
                 Ended::NotHere
             }
             BatchForwarded::Refused(refusal) => Ended::Refused(refusal),
@@ -245,8 +245,8 @@ fn unknown(why: String) -> Refusal {
 fn behind_doubt() -> Refusal {
     Refusal::new(
         Code::Unavailable,
-        "it was not tried, and nothing was done: whether a command before it in the batch was applied is not known, and \
-         it must not come before that one; look at the state, then send it again",
+        "the command was not attempted, because an earlier command in the batch has an unknown outcome and must \
+             not be overtaken; check the application's state, then send the command again",
     )
 }
 
@@ -306,7 +306,7 @@ fn lines_of_leader(
         if came == count {
             return None;
         }
-        let lost = |why: String| Line::Unknown(format!("the leader's answer was lost ({why})"));
+        let lost = |why: String| Line::Unknown(format!("the leader's response was lost ({why})"));
         let Some(mut lines) = lines else {
             return Some((lost("it ended early".to_owned()), (None, came + 1)));
         };
@@ -324,7 +324,7 @@ fn lines_of_leader(
 fn read_line(line: &[u8]) -> Line {
     let answer: BatchAnswer = match serde_json::from_slice(line) {
         Ok(answer) => answer,
-        Err(error) => return Line::Unknown(format!("the leader's answer could not be read ({error})")),
+        Err(error) => return Line::Unknown(format!("the leader's response could not be parsed ({error})")),
     };
     // A result with a log index or without an error code is final.
     let Some(code) = answer.code.filter(|_| answer.index.is_none()) else {

@@ -47,15 +47,15 @@ problems!(BatchProblems: WRITE, &[Code::UnknownApplication]);
     params(
         ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("Seachange-Session" = Option<u64>, Header, description = "The session that the commands belong to."),
-        ("Seachange-Sequence" = Option<u64>, Header, description = "The sequence of the first command."),
+        ("Seachange-Sequence" = Option<u64>, Header, description = "The sequence number of the first command."),
     ),
     request_body(
         content = BatchCommand, content_type = BATCH_MEDIA_TYPE,
-        description = "One command on each line. At most 4,096 lines and 8 MiB.",
+        description = "One command per line. At most 4,096 lines and 8 MiB.",
         example = "{\"command\":\"open\",\"payload\":{\"id\":\"ada\",\"owner\":\"Ada\",\"balance\":100}}\n{\"command\":\"open\",\"payload\":{\"id\":\"bob\",\"owner\":\"Bob\",\"balance\":0}}\n{\"command\":\"transfer\",\"payload\":{\"from\":\"ada\",\"to\":\"bob\",\"amount\":5}}\n",
     ),
     responses(
-        (status = 200, description = "One answer on each line, in the order of the commands.", body = BatchAnswer,
+        (status = 200, description = "One result per line, in the order of the commands.", body = BatchAnswer,
          content_type = BATCH_MEDIA_TYPE),
         BatchProblems,
     ),

@@ -39,14 +39,16 @@ pub(super) fn batch(
     }
     if lines.is_empty() {
         return Err(Refusal::malformed(
-            "the batch is empty: send a command on each line, {\"command\": NAME, \"payload\": JSON}; nothing was done",
+            "the batch is empty, so the request had no effect: send one command per line, as {\"command\": NAME, \
+                 \"payload\": JSON}",
         ));
     }
     if lines.len() > BATCH_COMMANDS_MAX {
         return Err(Refusal::new(
             client::wire::Code::TooLarge,
             format!(
-                "a batch may have {BATCH_COMMANDS_MAX} commands and this one has more; nothing was done: send it in parts"
+                "a batch can contain at most {BATCH_COMMANDS_MAX} commands; the request had no effect: split the \
+                     batch"
             ),
         ));
     }
@@ -55,7 +57,7 @@ pub(super) fn batch(
         .enumerate()
         .map(|(place, line)| {
             let command = read(application, claim_at(first, place)?, line);
-            let (number, rest) = (place + 1, "nothing of the batch was done");
+            let (number, rest) = (place + 1, "no command of the batch was applied");
             let mut request = command.map_err(|why| Refusal::malformed(format!("line {number}: {why}; {rest}")))?;
             request.caller = caller.cloned();
             let line = body.slice_ref(line);
@@ -79,29 +81,29 @@ fn claim_at(first: Option<Claim>, place: usize) -> Result<Option<Claim>, Refusal
             ..first
         })),
         None => Err(Refusal::malformed(
-            "the sequences of this batch would pass the largest there is: open another session; nothing was done",
+            "the batch's sequence numbers would overflow, so the request had no effect: open a new session",
         )),
     }
 }
 
 fn read(application: &str, claim: Option<Claim>, line: &[u8]) -> Result<Request, String> {
     if line.trim_ascii().is_empty() {
-        return Err("it is empty, and would not be answered: leave it out".to_owned());
+        return Err("the line is empty: remove it".to_owned());
     }
     let command: BatchCommand = serde_json::from_slice(line).map_err(|error| {
         let (column, text) = (error.column(), error.to_string());
         // Drop the parser's line number, which is always 1 because each line is parsed separately.
         let what = text.split(" at line ").next().unwrap_or_default();
-        format!("it is no command, {{\"command\", \"version\", \"payload\"}}: {what}, at column {column}")
+        format!("expected a command, {{\"command\", \"version\", \"payload\"}}: {what}, at column {column}")
     })?;
     if !is_name(&command.command) {
-        return Err(format!("{:?} is no name of a command", command.command));
+        return Err(format!("{:?} is not a valid command name", command.command));
     }
     let payload = command.payload.get();
     if payload.len() > COMMAND_BYTES_MAX {
         let bytes = payload.len();
         return Err(format!(
-            "the payload has {bytes} bytes and may have {COMMAND_BYTES_MAX}"
+            "the payload has {bytes} bytes, but the limit is {COMMAND_BYTES_MAX}"
         ));
     }
     Ok(Request {

@@ -127,7 +127,8 @@ impl Documents {
     ) -> Result<Option<Manifest>, Refusal> {
         if !catalog.has(Feature::Config) {
             let why = format!(
-                "collections take level {} of the cluster: raise it first (seachange level raise); nothing was done",
+                "collections require cluster level {}, so the request had no effect: raise the level first \
+                     (seachange level raise)",
                 Feature::Config.level()
             );
             return Err(Refusal::new(Code::ChangeRefused, why));
@@ -164,7 +165,8 @@ impl Documents {
     /// Fails if a user has installed another application under the name.
     pub(super) fn check_origin(&self, catalog: &Catalog) -> Result<(), Refusal> {
         if self.is_foreign(catalog) {
-            let why = "an application of another origin is installed as documents, and is left alone; nothing was done";
+            let why =
+                "a user-installed application is named documents and will not be modified; the request had no effect";
             return Err(Refusal::new(Code::ChangeRefused, why));
         }
         Ok(())
@@ -207,7 +209,8 @@ pub(in crate::http) fn next_version(catalog: &Catalog) -> u32 {
 impl Api {
     pub(super) fn builtin(&self) -> Result<&Documents, Refusal> {
         self.documents.as_ref().ok_or_else(|| {
-            let why = "this binary brings no application documents with it: ask a node that has it; nothing was done";
+            let why = "this binary does not include the documents application, so the request had no effect: use a node \
+                 that includes it";
             Refusal::new(Code::NotFound, why)
         })
     }

@@ -63,7 +63,8 @@ pub(super) fn check_preserved(catalog: &Catalog, next: &Manifest) -> Result<(), 
 }
 
 fn still_deleting(name: &str) -> Refusal {
-    let why = format!("the dropped collection {name} is still being deleted; nothing was done: retry later");
+    let why =
+        format!("the dropped collection {name} is still being deleted, so the request had no effect: retry later");
     Refusal::new(Code::Unavailable, why)
 }
 

@@ -85,8 +85,9 @@ pub(in crate::http) fn is_exhausted(refusal: &Refusal) -> bool {
 pub(in crate::http) fn too_expensive(name: &str, id: Option<&str>) -> String {
     let document = id.map_or_else(|| "a document".to_owned(), |id| format!("document {id:?}"));
     format!(
-        "{document} of {name} is too expensive to validate against the schema: it exceeds the fuel or memory limit of one call. \
-         Split the document, store it as a file, or simplify the schema; nothing was done"
+        "{document} of {name} is too expensive to validate against the schema: it exceeds the fuel or memory \
+             limit of one call. Split the document, store it as a file, or simplify the schema; the request had no \
+             effect"
     )
 }
 
@@ -101,8 +102,8 @@ async fn explain_exhausted(
     if !api.cluster.catalog().has(Feature::DocumentsUpgrade) {
         // The module of 0.2.0 cannot validate one document at a time.
         return format!(
-            "the documents of {name} are too expensive to validate against the schema at level 2: raise the level and repeat \
-             the request; nothing was done"
+            "the documents of {name} are too expensive to validate against the schema at level 2: raise the \
+                 level and repeat the request; the request had no effect"
         );
     }
     let anonymous = too_expensive(name, None);
@@ -146,12 +147,14 @@ fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> Refusal 
     );
     let why = if is_dropped {
         format!(
-            "some documents of the dropped collection {name} do not fit the schema ({details}): create the collection without \
-             the schema and change them, or then drop it with ?for_good=true; nothing was done"
+            "some documents of the dropped collection {name} violate the schema ({details}): create the \
+                 collection without the schema, then fix the documents or drop it with ?for_good=true; the request \
+                 had no effect"
         )
     } else {
         format!(
-            "some documents of {name} do not fit the schema ({details}): change them first, or the schema; nothing was done"
+            "some documents of {name} violate the schema ({details}): fix the documents or the schema first; the \
+                 request had no effect"
         )
     };
     Refusal::new(Code::DocumentInvalid, why)

@@ -32,7 +32,7 @@ pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -
             continue;
         }
         if id.is_some_and(|id| id.contains('\0')) {
-            return Err(invalid("the id must have no NUL character"));
+            return Err(invalid("the id must not contain a NUL character"));
         }
         if !is_file {
             check_document(write)?;
@@ -54,7 +54,7 @@ fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<
         _ => return Ok(()),
     };
     let id = write.id.as_deref().unwrap_or_default();
-    let why = format!("document {id:?} of {collection} {problem}; nothing was done");
+    let why = format!("document {id:?} of {collection} {problem}; the request had no effect");
     Err(Refusal::new(code, why))
 }
 
@@ -66,8 +66,8 @@ fn check_document(write: &DocumentWrite) -> Result<(), Refusal> {
     let bytes = ROW_METADATA.len() + document.len();
     if bytes > DOCUMENT_BYTES_MAX {
         let why = format!(
-            "the document has {bytes} bytes with its metadata, and the limit is {DOCUMENT_BYTES_MAX}: store it as a file; \
-             nothing was done"
+            "the document has {bytes} bytes with its metadata, but the limit is {DOCUMENT_BYTES_MAX}: store it \
+                 as a file; the request had no effect"
         );
         return Err(Refusal::new(Code::TooLarge, why));
     }

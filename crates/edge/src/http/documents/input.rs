@@ -12,14 +12,15 @@ use crate::http::{Api, collections};
 use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
 
 pub(super) fn invalid(why: &str) -> Refusal {
-    Refusal::new(Code::DocumentInvalid, format!("{why}; nothing was done"))
+    Refusal::new(Code::DocumentInvalid, format!("{why}; the request had no effect"))
 }
 
 /// Validates new rules. A schema that the collection already has is exempt.
 pub(in crate::http) fn check_rules(rules: &CollectionRules, active: &CollectionRules) -> Result<(), Refusal> {
     if rules.expire_after_ms == Some(0) && active.expire_after_ms != Some(0) {
         return Err(Refusal::malformed(
-            "expire_after_ms=0 would delete every document as it is written: omit the rule to keep documents; nothing was done",
+            "expire_after_ms=0 would delete every document as it is written: omit the rule to keep documents; \
+                 the request had no effect",
         ));
     }
     let schema = rules.schema.as_ref().filter(|_| rules.schema != active.schema);
@@ -35,8 +36,10 @@ pub(in crate::http) fn check_rules(rules: &CollectionRules, active: &CollectionR
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), Refusal> {
     let bytes = headers.get(header::CONTENT_TYPE).map_or(0, |media| media.len());
     if bytes > CONTENT_TYPE_BYTES_MAX {
-        let why =
-            format!("the content type has {bytes} bytes, and the limit is {CONTENT_TYPE_BYTES_MAX}; nothing was done");
+        let why = format!(
+            "the content type has {bytes} bytes, but the limit is {CONTENT_TYPE_BYTES_MAX}; the request had no \
+                 effect"
+        );
         return Err(Refusal::new(Code::UnsupportedMediaType, why));
     }
     Ok(())
@@ -51,7 +54,8 @@ pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Resu
     }
     if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms < EXPIRES_AT_MS_MIN) {
         return Err(Refusal::malformed(format!(
-            "expires_at_ms={at_ms} is in 1973 or earlier, and looks like seconds: use milliseconds since the Unix epoch; nothing was done"
+            "expires_at_ms={at_ms} is in 1973 or earlier, and looks like seconds: use milliseconds since the \
+                 Unix epoch; the request had no effect"
         )));
     }
     Ok(())
@@ -61,7 +65,7 @@ pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Resu
 pub(super) fn check_bulk(writes: &[DocumentWrite]) -> Result<(), Refusal> {
     if writes.len() > BULK_WRITES_MAX {
         let why = format!(
-            "the request has {} writes, and the limit is {BULK_WRITES_MAX}: split it; nothing was done",
+            "the request has {} writes, but the limit is {BULK_WRITES_MAX}: split it; the request had no effect",
             writes.len()
         );
         return Err(Refusal::new(Code::TooLarge, why));

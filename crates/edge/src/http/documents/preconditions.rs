@@ -13,8 +13,8 @@ pub(in crate::http) fn reject_others(headers: &HeaderMap, supported: &[HeaderNam
     match names.find(|name| headers.contains_key(name) && !supported.contains(name)) {
         None => Ok(()),
         Some(name) => Err(Refusal::malformed(format!(
-            "this route does not support the precondition {name}: send If-Match to a single document, or `if_match` in each write of a \
-             bulk request; nothing was done"
+            "this route does not support the precondition {name}: send If-Match to a single document, or \
+                 `if_match` in each write of a bulk request; the request had no effect"
         ))),
     }
 }

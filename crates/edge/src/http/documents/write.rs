@@ -88,8 +88,8 @@ fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> R
     let payload = payload.map_err(|error| Refusal::malformed(error.to_string()))?;
     if payload.len() > COMMAND_BYTES_MAX {
         let why = format!(
-            "the request has {} bytes with its metadata, and the limit is {COMMAND_BYTES_MAX}: split a bulk request, or store a \
-             large document as a file; nothing was done",
+            "the request has {} bytes with its metadata, but the limit is {COMMAND_BYTES_MAX}: split a bulk \
+                 request, or store a large document as a file; the request had no effect",
             payload.len()
         );
         return Err(Refusal::new(Code::TooLarge, why));
@@ -147,8 +147,8 @@ fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusa
     let why = match writes {
         [write] => schema::too_expensive(collection, write.id.as_deref()),
         _ => format!(
-            "the writes exceed the fuel or memory limit of one command, which includes validation against the schema of \
-             {collection}: split the request; nothing was done"
+            "the writes exceed the fuel or memory limit of one command, which includes validation against the \
+                 schema of {collection}: split the request; the request had no effect"
         ),
     };
     let explained = Refusal::new(Code::FuelExhausted, why);
@@ -162,7 +162,7 @@ fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> Refusal {
     // The chunks were skipped because the precondition was false, and a concurrent write then made it true.
     let lacks_chunks = serde_json::from_slice::<Value>(reply).is_ok_and(|reply| reply["code"] == "incomplete");
     if lacks_chunks && writes.iter().any(has_precondition) {
-        let why = "the document changed during the upload: read it again; nothing was done";
+        let why = "the document changed during the upload: read it again; the request had no effect";
         return Refusal::new(Code::PreconditionFailed, why);
     }
     refusal_of(reply)

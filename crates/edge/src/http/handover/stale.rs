@@ -44,7 +44,7 @@ pub(super) async fn check(
         Verdict::AskSender | Verdict::Reject => {
             let (change, sender) = (asked.change, asked.to.name());
             tracing::info!(%change, sender, "rejected a stale handover request");
-            let reason = format!("takeover {change} of cluster {sender} has ended; nothing was done");
+            let reason = format!("takeover {change} of cluster {sender} has ended; the request had no effect");
             return Ok(Err(refused("takeover_passed", reason)));
         }
     };
@@ -105,10 +105,10 @@ async fn is_in_progress(api: &Api, asked: &HandOver) -> Result<bool, SubmitError
     let list = sender.takeovers().await;
     let list = list.map_err(|error| unverified(error.to_string()))?;
     if record.cluster != asked.to.name() {
-        return Err(unverified(format!("cluster {} has its address", record.cluster)));
+        return Err(unverified(format!("its address belongs to cluster {}", record.cluster)));
     }
     if list.index < record.index {
-        return Err(unverified("the node that responded is behind".to_owned()));
+        return Err(unverified("the node that responded is lagging".to_owned()));
     }
     let own = api.cluster.catalog().cluster.id.name();
     let mut takeovers = list.takeovers.iter();

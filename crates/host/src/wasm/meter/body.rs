@@ -44,7 +44,7 @@ pub(super) fn function(
     let mut function = Function::new(declared);
     function.raw(metered.finish());
     at_most(
-        "bytes in one function once it is metered",
+        "bytes in one instrumented function",
         function.byte_len() as u64,
         ENGINE_FUNCTION_BYTES_MAX,
     )?;
@@ -121,7 +121,7 @@ impl<'g> Body<'g> {
             return Ok(());
         }
         let unknown = || Error::Defect {
-            reason: format!("the meter has no price for {operator:?}"),
+            reason: format!("the meter has no cost for {operator:?}"),
         };
         self.cost += cost::fixed(&operator).ok_or_else(unknown)?;
         self.values += self.values_of(&operator)?;

@@ -8,17 +8,20 @@
 pub enum Error {
     /// The bytes do not start with a WebAssembly header.
     #[error(
-        "these bytes are not a WebAssembly module (they do not begin with \\0asm and version 1): send the .wasm file of a core module as the compiler wrote it"
+        "the data is not a WebAssembly module (it does not start with \\0asm and version 1): upload the \
+             unmodified .wasm file of a core module"
     )]
     NotWasm,
     /// A component instead of a core module.
     #[error(
-        "this is a WebAssembly component, and applications are core modules: build for wasm32-unknown-unknown and leave out the step that makes a component"
+        "this is a WebAssembly component, but applications must be core modules: build for \
+             wasm32-unknown-unknown, and skip the step that creates a component"
     )]
     Component,
     /// The module violates the WebAssembly specification.
     #[error(
-        "the module is not valid WebAssembly (at byte {offset}: {reason}): it was damaged on the way or its compiler is at fault; build it again"
+        "the module is not valid WebAssembly (at byte {offset}: {reason}): it was corrupted in transit or \
+             miscompiled; build it again"
     )]
     Invalid {
         /// The byte offset of the error in the module.
@@ -52,7 +55,8 @@ pub enum Error {
     },
     /// The module exceeds a limit on the number or size of its parts.
     #[error(
-        "the module has {found} {what} and the limit is {limit}, which keeps compiling it quick on every node: split the code up, or build for size"
+        "the module has {found} {what} and the limit is {limit}, which keeps compilation fast on every node: \
+             split the code, or optimize the build for size"
     )]
     TooMany {
         /// A description of the counted items, such as "locals in one function".
@@ -64,7 +68,9 @@ pub enum Error {
     },
     /// An import that is not a host function.
     #[error(
-        "the module imports {module}.{name}, which the host does not offer: import only the functions of the application interface (a wasi or env import usually comes from a library that expects an operating system)"
+        "the module imports {module}.{name}, which the host does not provide: import only the functions of the \
+             application interface (a wasi or env import usually comes from a library that expects an operating \
+             system)"
     )]
     ImportNotAllowed {
         /// The import's namespace.
@@ -86,7 +92,8 @@ pub enum Error {
     },
     /// An allowed import that is declared with the wrong type.
     #[error(
-        "the module imports {module}.{name} with type {found} and the host offers it with type {expected}: use the declarations of the interface version you import"
+        "the module imports {module}.{name} with type {found}, but the host provides it with type {expected}: \
+             use the declarations of the interface version that you import"
     )]
     ImportType {
         /// The import's namespace.
@@ -109,7 +116,7 @@ pub enum Error {
         expected: String,
     },
     /// A required export has the wrong type, or is not a function.
-    #[error("the module exports {name} as {found} and the host calls it as {expected}: change its declaration")]
+    #[error("the module exports {name} as {found}, but the host calls it as {expected}: change its declaration")]
     ExportType {
         /// The export's name.
         name: &'static str,
@@ -120,18 +127,22 @@ pub enum Error {
     },
     /// No memory is exported under the name `memory`.
     #[error(
-        "the module does not export its memory under the name memory, through which the host passes data: export it (compilers do so unless told otherwise)"
+        "the module does not export its memory under the name memory, which the host uses to pass data: export \
+             it (compilers do so by default)"
     )]
     MemoryNotExported,
     /// An export uses a name that is reserved for the meter.
-    #[error("the module exports {name}, and names that begin with seachange: belong to the host: rename the export")]
+    #[error(
+        "the module exports {name}, but names that begin with seachange: are reserved for the host: rename the export"
+    )]
     ReservedExport {
         /// The export's name.
         name: String,
     },
     /// The memory's minimum is above the limit.
     #[error(
-        "the module asks for a memory of at least {pages} pages of 64 KiB and the limit is {limit}: lower its initial memory or its static data"
+        "the module requires a memory of at least {pages} pages of 64 KiB and the limit is {limit}: reduce its \
+             initial memory or its static data"
     )]
     MemoryTooLarge {
         /// The module's minimum.
@@ -141,7 +152,8 @@ pub enum Error {
     },
     /// The table's minimum is above the limit.
     #[error(
-        "the module asks for a table of at least {elements} elements and the limit is {limit}: take fewer functions by pointer, or split the application"
+        "the module requires a table of at least {elements} elements and the limit is {limit}: use fewer \
+             function pointers, or split the application"
     )]
     TableTooLarge {
         /// The module's minimum.
@@ -151,7 +163,8 @@ pub enum Error {
     },
     /// The instrumented module would be invalid. No guest should be able to cause this.
     #[error(
-        "the meter could not rewrite the module ({reason}): this is a defect of the host; report it with the module, and keep running the version before"
+        "the meter could not instrument the module ({reason}): this is a bug in the host; report it with the \
+             module, and keep running the previous version"
     )]
     Defect {
         /// A description of the failure.

@@ -90,7 +90,7 @@ pub(super) fn describe(feature: WasmFeatures) -> (&'static str, &'static str) {
     let known = ADVICE.iter().find(|(known, ..)| feature.intersects(*known));
     known.map_or(
         (
-            "a proposal beyond the allowed ones",
+            "an unsupported WebAssembly proposal",
             "build for the compiler's default features",
         ),
         |&(_, name, advice)| (name, advice),

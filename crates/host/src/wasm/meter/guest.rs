@@ -112,7 +112,7 @@ impl<'a> Guest<'a> {
             for sub_type in group?.into_types() {
                 let CompositeInnerType::Func(func) = sub_type.composite_type.inner else {
                     return Err(Error::Defect {
-                        reason: "a type that is no function's got through validation".into(),
+                        reason: "a non-function type passed validation".into(),
                     });
                 };
                 at_most(
@@ -136,7 +136,7 @@ impl<'a> Guest<'a> {
         for group in section {
             let Imports::Single(_, import) = group? else {
                 return Err(Error::Defect {
-                    reason: "a compact import got through validation".into(),
+                    reason: "a compact import passed validation".into(),
                 });
             };
             let import = self.allowed_import(import, allowed)?;
@@ -235,14 +235,14 @@ impl<'a> Guest<'a> {
             Some(defined) => self.functions.get(defined).copied(),
         }
         .ok_or_else(|| Error::Defect {
-            reason: format!("function {function} is named and does not exist"),
+            reason: format!("function {function} is referenced but does not exist"),
         })
     }
 
     /// Returns the function type at `type_index`.
     pub(super) fn func_type(&self, type_index: u32) -> Result<&FuncType, Error> {
         self.types.get(type_index as usize).ok_or_else(|| Error::Defect {
-            reason: format!("type {type_index} is named and does not exist"),
+            reason: format!("type {type_index} is referenced but does not exist"),
         })
     }
 }
@@ -291,7 +291,7 @@ fn check_counts(module: &[u8]) -> Result<(), Error> {
         if count as usize > range.len() {
             return Err(Error::Invalid {
                 offset: range.start,
-                reason: format!("a section of {} bytes says that it has {count} things", range.len()),
+                reason: format!("a section of {} bytes declares {count} items", range.len()),
             });
         }
     }

@@ -47,7 +47,7 @@ pub(super) fn policy() -> Policy {
 
 /// Instruments a module given in WebAssembly text format.
 pub(super) fn metered(text: &str) -> Result<Vec<u8>, Error> {
-    let bytes = wat::parse_str(text).expect("the test's own text");
+    let bytes = wat::parse_str(text).expect("valid WAT");
     instrument(&bytes, &policy(), IMPORTS, &[]).map(|it| it.bytes)
 }
 
@@ -116,7 +116,7 @@ impl<'a> Call<'a> {
 
     /// Runs the call as a host must, and interprets the meter's globals as documented.
     pub(super) fn run(&self) -> Outcome {
-        let module = Module::new(&self.engine, self.module).expect("the engine takes what the meter wrote");
+        let module = Module::new(&self.engine, self.module).expect("the engine accepts the instrumented module");
         let mut store = Store::new(
             &self.engine,
             Host {

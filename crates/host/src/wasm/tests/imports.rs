@@ -44,7 +44,7 @@ fn get_copies_document_if_it_fits() {
     assert_eq!(
         run(&get(1), b"b", &mut three_rows()),
         answer(2, b"\0\0"),
-        "no room: the length alone"
+        "only the length is returned if the buffer is too small"
     );
     assert_eq!(run(&get(2), b"x", &mut three_rows()), answer(-1, b"\0\0"));
 }
@@ -193,6 +193,6 @@ fn large_reads_exhaust_fuel() {
     assert_eq!(run(body, b"b", &mut memory), CallOutcome::Trapped(Trap::Fuel));
     assert_eq!(
         memory.calls, 200,
-        "each read is charged although nothing was handed over"
+        "each read is charged even though no document was copied"
     );
 }

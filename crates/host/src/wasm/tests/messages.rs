@@ -15,7 +15,7 @@ const MESSAGES: &str = r#"(global (export "app_1_messages") i32 (i32.const 60000
     (func $charge unreachable)"#;
 
 fn run(text: &str) -> (CallOutcome, Told) {
-    let module = Module::prepare(&wat::parse_str(text).expect("the test's own text")).expect("accepted");
+    let module = Module::prepare(&wat::parse_str(text).expect("valid WAT")).expect("accepted");
     with_guest_stack(|| {
         let mut instance = Instance::fresh(&module).expect("instantiates");
         let outcome = instance.call(&apply(b""), &mut Memory::default()).expect("called");
@@ -34,7 +34,7 @@ fn panic_reports_message_and_backtrace() {
         functions,
     }) = told.trap
     else {
-        panic!("nothing was told");
+        panic!("no trap details were reported");
     };
     assert_eq!((told_why.as_str(), functions[0].as_str()), (why, "charge"));
     assert_eq!(told.lines, "one\ntwo\u{1b}[1m\n");

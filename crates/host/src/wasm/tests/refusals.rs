@@ -44,7 +44,7 @@ fn unknown_meter_is_rejected() {
 fn module_must_conform_to_abi() {
     let registry = Registry::new(Vec::new());
     let check = |bytes: &[u8]| registry.check(bytes).map_err(|error| error.code());
-    let text = |text: &str| wat::parse_str(text).expect("the test's own text");
+    let text = |text: &str| wat::parse_str(text).expect("valid WAT");
     assert_eq!(check(b"hello"), Err("module_not_wasm"));
     assert_eq!(check(&text("(module)")), Err("module_memory_not_exported"));
     assert_eq!(

@@ -32,7 +32,10 @@ fn applications_run_where_little_address_space_is_allowed() {
 }
 
 fn inside() {
-    assert!(Engine::new(1 << 20, Reservation::Ahead).is_err(), "the limit is one");
+    assert!(
+        Engine::new(1 << 20, Reservation::Ahead).is_err(),
+        "the address space limit is in effect"
+    );
     let grown = run(
         "(drop (memory.grow (i32.const 1000))) (i64.store (i32.const 65000000) (i64.const 1)) (call $done (i32.const 0))",
         b"",

@@ -171,7 +171,7 @@ fn depth_limit_scales_with_frame_size() {
     let (unit_small, unit_large) = (limits::DEPTH_MAX / small, limits::DEPTH_MAX / large);
     assert!(small > 100 && large < small, "{small} {large}");
     let instruction = (unit_large - unit_small) / 2000;
-    assert!((8..=16).contains(&instruction), "{instruction} units an instruction");
+    assert!((8..=16).contains(&instruction), "{instruction} units per instruction");
     assert!(unit_small >= 8 * 2000, "{unit_small}");
 }
 
@@ -180,7 +180,7 @@ fn native_stack_overflow_is_engine_error() {
     // This engine has less stack than the meter's depth limit requires, which is never the case on a node.
     let engine = Engine::new(256 << 10, Reservation::Ahead).expect("an engine");
     let text = guest_with("(call $deep (i32.const 1)) (i64.const 0)", RECURSION);
-    let bytes = wat::parse_str(text).expect("the test's own text");
+    let bytes = wat::parse_str(text).expect("valid WAT");
     let metered = instrument(&bytes).expect("accepted");
     let module = Module::compile(&engine, &metered).expect("compiles");
     let called = with_guest_stack(|| {

@@ -93,7 +93,8 @@ async fn check(
     }
     let other = || {
         format!(
-            "stream {name} has other events here than there: it can only come where it is empty, or has come before"
+            "stream {name} has different events in the two clusters: it can be copied only into an empty stream \
+                 or an earlier copy of itself"
         )
     };
     let known = known.filter(|known| end <= known.end).ok_or_else(other)?;
@@ -102,8 +103,9 @@ async fn check(
     }
     if end < known.start {
         return Err(format!(
-            "stream {name} ends at {end} here and begins at {} there: events between were removed before they came; if those here may go \
-             too, `seachange stream trim {name} --before {end}`",
+            "stream {name} ends at {end} in this cluster but starts at {} at the source: the events in between \
+                 were trimmed before they were copied; to discard the local events too, run `seachange stream trim \
+                 {name} --before {end}`",
             known.start
         ));
     }

@@ -195,7 +195,9 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
     let (spec, one) = (&migration.plan.tables[place], &migration.tables[place]);
     let application = &migration.plan.application;
     if hands.published.catalog().in_force(application).is_none() {
-        return Err(format!("application {application} does not answer here"));
+        return Err(format!(
+            "application {application} has no active version in this cluster"
+        ));
     }
     let rows_max = match migration.plan.whole {
         true => ARRIVAL_ROWS_UNSERVED,
@@ -248,14 +250,14 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
 async fn bring(hands: &Hands, body: Body) -> bool {
     match hands.cluster.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => {
-            info!(reason, "what came from another cluster was not taken after all");
+            info!(reason, "a batch from the source cluster was rejected");
             hands.environment.sleep(EXECUTOR_INTERVAL).await;
             false
         }
         Ok(_) => true,
         Err(error) => {
             // The batch may still have been committed. The position in the log determines where to resume.
-            warn!(%error, "could not bring what came from another cluster into the log; whoever leads goes on");
+            warn!(%error, "cannot propose a batch from the source cluster; the leader will retry");
             hands.environment.sleep(EXECUTOR_INTERVAL).await;
             false
         }
@@ -274,7 +276,7 @@ async fn there(hands: &Hands, migration: &Migration, reader: &mut Reader) -> Res
     if status.cluster != planned {
         let there = status.cluster;
         return Err(format!(
-            "cluster {there} answers at its addresses, and the rows are to come from cluster {planned}"
+            "cluster {there} responded at the source addresses, but the migration is from cluster {planned}"
         ));
     }
     reader.there = Some(there.clone());
@@ -346,8 +348,9 @@ async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
 fn said(error: Error) -> String {
     match error.code() {
         Code::ChangesGone | Code::FeedOff => format!(
-            "changes there were let go before they came ({error}): stop this migration and start another one; rows that were deleted there \
-             meanwhile stay here, and `migrate compare` names them"
+            "the source trimmed changes before they were copied ({error}): stop this migration and start a new \
+                 one; rows that were deleted at the source in the meantime remain in this cluster, and `migrate \
+                 compare` lists them"
         ),
         _ => error.to_string(),
     }
@@ -361,8 +364,8 @@ async fn tell(hands: &Hands, job: Job<'_>, why: String) {
     }
     let change = job.id;
     match why.is_empty() {
-        true => info!(%change, "what another cluster has comes again"),
-        false => warn!(%change, why, "nothing comes from another cluster; trying again"),
+        true => info!(%change, "reading from the source cluster has resumed"),
+        false => warn!(%change, why, "cannot read from the source cluster; retrying"),
     }
     let body = Body::SteerMigration(SteerMigration {
         change,
@@ -372,6 +375,6 @@ async fn tell(hands: &Hands, job: Job<'_>, why: String) {
         trouble: Some(why),
     });
     if let Err(error) = hands.cluster.propose(body).await {
-        warn!(%error, "that could not be noted in the log");
+        warn!(%error, "cannot record the migration's status in the log");
     }
 }

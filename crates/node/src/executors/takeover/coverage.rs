@@ -33,7 +33,8 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
         let own = catalog.in_force(name).map(|own| own.manifest.version);
         if name != DOCUMENTS && own.is_some_and(|own| own < Version(version)) {
             return Ok(Some(format!(
-                "version {version} of {name} answers there, and an earlier one here, which may not know all commands: upgrade it here first"
+                "version {version} of {name} is active at the source, but this cluster has an earlier version \
+                     that may not support all commands: upgrade it in this cluster first"
             )));
         }
         let tables = there.tables(name).await?;
@@ -54,7 +55,8 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
         && let Some(name) = remaining_topic(there, left_behind, current).await?
     {
         return Ok(Some(format!(
-            "it has the plain topic {name}, and no migration brings those: copy it with Kafka's clients, and say --leave {name}"
+            "the source has the plain topic {name}, and migrations do not copy plain topics: copy it with Kafka \
+                 clients, and pass --leave {name}"
         )));
     }
     let streams = streams.into_iter();
@@ -72,8 +74,8 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
     }
     Ok((!missing.is_empty()).then(|| {
         format!(
-            "it has {}, which does not come here and would be left behind: have it come (seachange migrate start --follow), or give it up by \
-             name (--leave)",
+            "no migration copies {} from the source, so the data would be left behind: migrate it (seachange \
+                 migrate start --follow), or exclude it by name (--leave)",
             missing.join(", ")
         )
     }))

@@ -72,7 +72,7 @@ pub async fn run(hands: Hands) {
 async fn be_patient(hands: &Hands, takeover: &Takeover, talk: &mut Talk, why: String) {
     let now = hands.environment.clock.now();
     if talk.silent_since.is_none() {
-        warn!(change = %talk.id, why, "taking over does not go on; trying again");
+        warn!(change = %talk.id, why, "the takeover is stalled; retrying");
     }
     let since = *talk.silent_since.get_or_insert(now);
     if takeover.fence.is_none() && now - since >= TAKEOVER_SILENCE_MAX {
@@ -150,7 +150,8 @@ async fn stop_there(hands: &Hands, catalog: &Catalog, (takeover, there): (&Takeo
     let allowed = (TAKEOVER_LAG + waited / 10).min(Duration::from_millis(takeover.plan.hold_ms) / 2);
     if lags.any(|lag| lag > allowed) {
         if waited > TAKEOVER_WAIT_MAX {
-            let why = "what changes there does not come here as fast as it changes: give this cluster more room, or switch at a calmer time";
+            let why = "replication cannot keep up with the writes at the source: give this cluster more capacity, or \
+                 switch when the load is lower";
             return fail(hands, id, why.to_owned(), false).await;
         }
         hands.environment.sleep(TAKEOVER_PAUSE / 4).await;
@@ -189,14 +190,15 @@ async fn wait_for_rows(hands: &Hands, talk: &mut Talk, there: &Admin) -> Next {
     talk.looked = now;
     match there.handover().await {
         Ok(record) if record.served_by == ServedBy::Itself => {
-            let why =
-                "what it had did not all come here in time: see `seachange migrate show`, and give it longer (--hold)";
+            let why = "the remaining data was not copied before the hold time expired: see `seachange migrate show`, \
+                     and increase --hold";
             fail(hands, talk.id, why.to_owned(), true).await
         }
         // The source is no longer fenced for any cluster, and is waiting for confirmation that this cluster has not
         // taken over.
         Ok(record) if record.served_by == ServedBy::Undecided && record.other.is_none() => {
-            let why = "it has lost entries since it stopped, and goes on from what it holds: take over again";
+            let why = "the source lost entries after it was fenced, and is resuming from its remaining data: start the \
+                 takeover again";
             fail(hands, talk.id, why.to_owned(), true).await
         }
         Ok(_) => Next::Taken,
@@ -225,7 +227,15 @@ async fn carry(hands: &Hands, catalog: &Catalog, (id, takeover): (ChangeId, &Tak
             predecessors,
         } = match page {
             Ok(page) => page,
-            Err(why) => return fail(hands, id, format!("what it sent cannot be read: {why}"), false).await,
+            Err(why) => {
+                return fail(
+                    hands,
+                    id,
+                    format!("cannot decode the client state that the source sent: {why}"),
+                    false,
+                )
+                .await;
+            }
         };
         let next = rows.last().map_or_else(|| after.clone(), |row| row.key.clone());
         let all = !more || next == after;
@@ -247,14 +257,14 @@ async fn carry(hands: &Hands, catalog: &Catalog, (id, takeover): (ChangeId, &Tak
 async fn open(hands: &Hands, id: ChangeId, fence: Index) -> Next {
     let next = note(hands, id, TakeoverStep::Open { fence, forced: false }).await;
     if hands.published.catalog().takeover().is_none() {
-        info!(change = %id, "the other cluster has handed over: this one serves");
+        info!(change = %id, "the source cluster has handed over; this cluster is now serving");
     }
     next
 }
 
 /// Aborts the takeover, if that is still possible.
 async fn fail(hands: &Hands, id: ChangeId, reason: String, lifted: bool) -> Next {
-    warn!(change = %id, reason, "taking over is given up");
+    warn!(change = %id, reason, "aborting the takeover");
     note(hands, id, TakeoverStep::Fail { reason, lifted }).await
 }
 

@@ -58,17 +58,19 @@ impl ConvertArguments {
         }
         let to_come = to_come(&app);
         if app.conversions.is_empty() && to_come.is_empty() && app.moves.is_empty() {
-            return output::line(format!("No rows of {} have another shape than they should.", self.app));
+            return output::line(format!("No rows of {} need to be converted.", self.app));
         }
         for conversion in &app.conversions {
             let state = match (conversion.done_ms, waits(&app, conversion)) {
-                (Some(_), _) if conversion.paused => "done; paused, the next one will wait for --resume".to_owned(),
+                (Some(_), _) if conversion.paused => {
+                    "done; paused, so the next conversion will wait for --resume".to_owned()
+                }
                 (Some(_), _) => "done".to_owned(),
                 (None, Some(why)) => why,
                 // The estimate is optional, so ignore errors. The first or last row may be unreadable.
                 (None, None) => match self.share(&admin, conversion).await.unwrap_or(None) {
                     Some(share) => describe_share(conversion, share),
-                    None => "under way".to_owned(),
+                    None => "in progress".to_owned(),
                 },
             };
             output::line(describe(conversion, &state))?;
@@ -138,8 +140,8 @@ fn to_come(app: &ApplicationInfo) -> Vec<String> {
     tables
         .map(|table| {
             format!(
-                "{}: to shape {} once change {change} is finalized (seachange change finalize {change}); until then a row is \
-                 converted whenever it is read",
+                "{}: will be converted to shape {} once change {change} is finalized (seachange change finalize \
+                     {change}); until then, each row is converted when it is read",
                 table.name, table.shape
             )
         })
@@ -149,8 +151,8 @@ fn to_come(app: &ApplicationInfo) -> Vec<String> {
 /// Returns the reason why an unfinished conversion is not running, if any.
 fn waits(app: &ApplicationInfo, conversion: &ConversionRecord) -> Option<String> {
     match (&app.removed, app.reversible) {
-        (Some(_), _) => Some(format!("waits, since {} was removed", app.name)),
-        (None, Some(change)) => Some(format!("waits, since change {change} can still be taken back")),
+        (Some(_), _) => Some(format!("waiting, because {} was removed", app.name)),
+        (None, Some(change)) => Some(format!("waiting, because change {change} can still be reverted")),
         (None, None) => conversion.paused.then(|| "paused".to_owned()),
     }
 }
@@ -204,13 +206,13 @@ static ALPHABETS: [&[u8]; 4] = [
 fn describe_move(one: &MoveRecord) -> String {
     let state = match (one.done_ms, one.switched) {
         (None, true) => "done; checking for rows with missing parts",
-        (Some(_), true) => "done; what is written there is carried back until the change is finalized",
-        (Some(_), false) => "done; what is written is carried over",
+        (Some(_), true) => "done; writes are copied back until the change is finalized",
+        (Some(_), false) => "done; new writes are copied over",
         (None, false) if one.paused => "paused until --resume",
-        (None, false) => "under way",
+        (None, false) => "in progress",
     };
     let mut text = format!(
-        "{} to {}: rows move, {state}; {} rows so far, {} a second at most",
+        "{} to {}: moving rows, {state}; {} rows so far, at most {} per second",
         one.from,
         one.to,
         output::grouped(one.looked),
@@ -226,10 +228,10 @@ fn describe_filling(index: &IndexRecord) -> String {
     let state = if index.paused {
         "paused until --resume"
     } else {
-        "under way"
+        "in progress"
     };
     format!(
-        "index {} of {}: being filled, {state}; {} rows so far, {} a second at most",
+        "index {} of {}: building, {state}; {} rows so far, at most {} per second",
         index.name,
         index.table,
         output::grouped(index.looked),
@@ -249,8 +251,8 @@ fn describe(conversion: &ConversionRecord, state: &str) -> String {
     let already = looked.saturating_sub(*converted).saturating_sub(*failed);
     let [looked, converted, already, failed] = [*looked, *converted, already, *failed].map(output::grouped);
     let mut text = format!(
-        "{table}: to shape {to}, {state}; {looked} rows looked at: {converted} converted, {already} had that shape, {failed} \
-         could not be; {} a second at most",
+        "{table}: to shape {to}, {state}; {looked} rows checked: {converted} converted, {already} already had \
+             that shape, {failed} failed; at most {} per second",
         output::grouped(conversion.rows_per_second)
     );
     for sample in &conversion.samples {
@@ -265,7 +267,7 @@ fn describe(conversion: &ConversionRecord, state: &str) -> String {
 
 /// Describes the estimated progress, the total number of rows, and the time remaining at the maximum rate.
 fn describe_share(conversion: &ConversionRecord, share: f64) -> String {
-    let percent = format!("estimated {:.0} % by its keys", share * 100.0);
+    let percent = format!("about {:.0} % (estimated from the keys)", share * 100.0);
     if conversion.looked == 0 || share < SHARE_MIN {
         return percent;
     }
@@ -273,7 +275,7 @@ fn describe_share(conversion: &ConversionRecord, share: f64) -> String {
     let left = (rows - conversion.looked as f64) / conversion.rows_per_second.max(1) as f64;
     let left = humantime::format_duration(Duration::from_secs(left.ceil() as u64));
     format!(
-        "{percent}, of some {} rows, {left} to go at least",
+        "{percent} of about {} rows, at least {left} remaining",
         output::grouped(rows as u64)
     )
 }

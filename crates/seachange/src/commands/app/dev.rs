@@ -20,11 +20,12 @@ use crate::watch::{Shown, Watch};
 /// Flags of `app dev`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange app dev ./counter
 
-Each build takes the place of the one before as the application's next version, for good: the version in the manifest is only where the
-numbers begin. Data stays. It works with nodes on this machine only; a cluster gets its versions by `seachange app upgrade`.")]
+Each build permanently replaces the previous one as the application's next version. The version in the manifest only sets the first
+number. Data is preserved. This works only with nodes on this machine; use `seachange app upgrade` for other clusters.")]
 pub struct Arguments {
     /// Directory that contains manifest.toml and the sources
     #[arg(default_value = ".")]
@@ -139,9 +140,11 @@ impl Arguments {
         match self.cluster.at.iter().find(|address| !is_local(address)) {
             None => Ok(()),
             Some(address) => {
-                let what =
-                    format!("{address} is not on this machine, and each build would replace what runs there for good");
-                Err(Stopped::usage(what, "Use seachange app upgrade, which can be taken back.").into())
+                let what = format!(
+                    "{address} is not on this machine, and each build would permanently replace the version that \
+                         runs there"
+                );
+                Err(Stopped::usage(what, "Use seachange app upgrade, which can be reverted.").into())
             }
         }
     }
@@ -205,7 +208,11 @@ impl Arguments {
         let ended = ended.map_err(|error| Stopped::failed(format!("cannot run {build:?}: {error}"), ""))?;
         match ended.success() {
             true => Ok(()),
-            false => Err(Stopped::failed(format!("{build:?} has failed: {ended}"), "Mend it, and save.").into()),
+            false => Err(Stopped::failed(
+                format!("{build:?} failed: {ended}"),
+                "Fix the error and save the file to rebuild.",
+            )
+            .into()),
         }
     }
 }

@@ -66,7 +66,7 @@ pub async fn require(
     Err(Stopped::new(
         Exit::Blocked,
         what,
-        "Put it right; with --dry-run all is shown that was looked at.",
+        "Fix the problem and retry; --dry-run shows all checks.",
     )
     .into())
 }
@@ -80,7 +80,7 @@ async fn look(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow
     if let PackagedCode::Module(module) = &package.code {
         for check in &mut found.checks {
             if check.name == "module" && check.verdict == Verdict::Pending {
-                check.what = "the module is not in the cluster yet: it is sent before the plan".to_owned();
+                check.what = "the module is not in the cluster yet: it will be uploaded before the plan".to_owned();
             }
         }
         found.add(try_module(module));
@@ -90,8 +90,9 @@ async fn look(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow
     }
     let mut checks = found.checks.iter_mut();
     if let Some(check) = checks.find(|check| check.name == "contract" && check.verdict == Verdict::Pending) {
-        check.what =
-            "application transform, which runs its programs, is not installed yet: it is before the plan".to_owned();
+        check.what = "the transform application, which runs the manifest's programs, is not installed yet: it will be \
+                 installed before the plan"
+            .to_owned();
         // No node could compile the programs, so compile them locally.
         for check in edge::show_programs(transform::compile_beforehand(&package.contract()?)) {
             found.add(check);
@@ -110,8 +111,9 @@ fn untold(error: client::Error) -> Stopped {
         (Exit::OutcomeUnknown, _) => Exit::Failed,
         (Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked, _) => return stopped,
     };
-    let what = format!("it cannot be told what it would come to, and nothing was planned: {why}");
-    let remedy = "A majority of the voters must be up and reach each other: seachange status shows who is.";
+    let what = format!("the plan could not be checked, and nothing was planned: {why}");
+    let remedy =
+        "A majority of the voters must be running and able to reach each other: check them with seachange status.";
     Stopped::new(exit, what, remedy)
 }
 
@@ -121,10 +123,13 @@ fn try_module(module: &[u8]) -> Check {
     let (verdict, what) = match Registry::new(Vec::new()).try_module(module) {
         Ok(()) => (
             Verdict::Met,
-            format!("the module ({bytes} bytes) compiles and answers its first call, tried here"),
+            format!("the module ({bytes} bytes) compiles and responds to its first call in a local test"),
         ),
-        Err(error) if error.is_local() => (Verdict::Warning, format!("the module could not be tried here: {error}")),
-        Err(error) => (Verdict::Refused, format!("no node could run it: {error}")),
+        Err(error) if error.is_local() => (
+            Verdict::Warning,
+            format!("the module could not be tested locally: {error}"),
+        ),
+        Err(error) => (Verdict::Refused, format!("no node could run the module: {error}")),
     };
     Check {
         name: "module_runs".to_owned(),
@@ -153,7 +158,7 @@ fn judge(member: &Member, cluster: &Status, status: Option<&Status>, linked: Opt
     let waits = waits_for(member, cluster.level, linked);
     match status {
         Some(other) if !connection::is_of(other, member, &cluster.cluster) => judge_stranger(member, other, waits),
-        None => node_check(Verdict::Warning, format!("{} does not answer; {waits}", member.name)),
+        None => node_check(Verdict::Warning, format!("{} is not responding; {waits}", member.name)),
         Some(own) => judge_node(member, own, linked),
     }
 }
@@ -162,7 +167,7 @@ fn judge(member: &Member, cluster: &Status, status: Option<&Status>, linked: Opt
 fn judge_stranger(member: &Member, other: &Status, waits: &str) -> Check {
     let Member { name, http_address, .. } = member;
     let what = format!(
-        "at {http_address}, the address of {name}, node {} ({}) of cluster {} answers; {waits}",
+        "at {http_address}, the address of {name}, node {} ({}) of cluster {} responds instead; {waits}",
         other.name, other.node, other.cluster
     );
     node_check(Verdict::Warning, what)
@@ -172,8 +177,8 @@ fn judge_stranger(member: &Member, other: &Status, waits: &str) -> Check {
 /// member's binary cannot be checked.
 fn waits_for(member: &Member, level: u16, linked: Option<&LinkedVersion>) -> &'static str {
     match (member.voter, level, linked) {
-        (false, ..) => "it votes on nothing, and nothing waits for it",
-        (true, 2.., None) => "the change would go on without it after a few seconds, once all other voters are ready",
+        (false, ..) => "it is not a voter, so the change does not wait for it",
+        (true, 2.., None) => "the change would proceed without it after a few seconds, once all other voters are ready",
         (true, ..) => "the change would wait for it: start it",
     }
 }
@@ -189,12 +194,15 @@ fn judge_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) 
                 true => (
                     Verdict::Refused,
                     format!(
-                        "{what}, and the change would wait for it: run a binary there that has it, or install a module"
+                        "{what}, and the change would wait for it: run a binary that includes the version there, \
+                             or install a module"
                     ),
                 ),
                 false => (
                     Verdict::Warning,
-                    format!("{what}: it votes on nothing, and would stop at the switch until it has one that has it"),
+                    format!(
+                        "{what}: it is not a voter, and would stop at the switch until its binary includes the version"
+                    ),
                 ),
             }
         }
@@ -204,9 +212,9 @@ fn judge_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) 
         ),
         (None, Some(why), false) => (
             Verdict::Warning,
-            format!("{name} is parked ({why}); it votes on nothing, and nothing waits for it"),
+            format!("{name} is parked ({why}); it is not a voter, so the change does not wait for it"),
         ),
-        (None, None, _) => (Verdict::Met, format!("{name} answers and applies")),
+        (None, None, _) => (Verdict::Met, format!("{name} is responding and applying entries")),
     };
     node_check(verdict, what)
 }
@@ -243,7 +251,7 @@ fn describe(found: &DryRun) -> String {
     lines.push(String::new());
     for (place, step) in (1..).zip(&found.steps) {
         lines.push(format!("  {place}. {}: {}", step.name, step.what));
-        lines.push(format!("     undone by: {}", step.undo));
+        lines.push(format!("     to undo: {}", step.undo));
     }
     output::joined(&lines)
 }
@@ -254,18 +262,18 @@ fn conclude(found: &DryRun) -> anyhow::Result<()> {
         Forecast::Ready => Ok(()),
         Forecast::Warnings => {
             let what = format!(
-                "it would be taken, with {}",
+                "the plan would be accepted, with {}",
                 counted(count(Verdict::Warning), "warning")
             );
-            let remedy = "If that is what you want, run it without --dry-run.";
+            let remedy = "To proceed anyway, run the command without --dry-run.";
             Err(Stopped::new(Exit::Warnings, what, remedy).into())
         }
         Forecast::Blocked => {
             let what = format!(
-                "it would be refused, for {}",
+                "the plan would be rejected, for {}",
                 counted(count(Verdict::Refused), "reason")
             );
-            Err(Stopped::new(Exit::Blocked, what, "Put right what is marked with no.").into())
+            Err(Stopped::new(Exit::Blocked, what, "Fix the checks that are marked \"no\".").into())
         }
     }
 }

@@ -118,12 +118,12 @@ impl UpgradeArguments {
         let package = Package::read(&self.directory, self.native)?;
         if package.manifest.application != self.app {
             let what = format!(
-                "{} holds a version of {}, not of {}",
+                "{} contains a version of {}, not of {}",
                 self.directory.display(),
                 package.manifest.application,
                 self.app
             );
-            return Err(Stopped::usage(what, "Name the application and the directory that belong together.").into());
+            return Err(Stopped::usage(what, "Specify a directory that belongs to this application.").into());
         }
         let admin = self.cluster.admin(&environment)?;
         let list = admin.apps().await.map_err(explain)?;
@@ -179,13 +179,13 @@ async fn go_on(
             return match flags.json {
                 true => output::json(&serde_json::json!({ "application": name, "version": version, "in_force": true })),
                 false => output::line(format!(
-                    "{name} version {version} answers already: there is nothing to do"
+                    "{name} version {version} is already active: there is nothing to do"
                 )),
             };
         }
         Again::UnderWay(id) => {
             if !flags.json {
-                output::line(format!("change {id} to this version is under way already"))?;
+                output::line(format!("change {id} to this version is already in progress"))?;
             }
             let watch = Watch::new(Shown::json_if(flags.json), environment)
                 .of_planned()
@@ -201,12 +201,13 @@ async fn go_on(
 /// Returns the error for installing an application that already has an active version.
 fn installed(in_force: u32, package: &Package, directory: &Path) -> Stopped {
     let (name, version) = (&package.manifest.application, package.manifest.version);
-    let what = format!("{name} is installed already, version {in_force}");
+    let what = format!("{name} is already installed, at version {in_force}");
     let upgrade = format!("seachange app upgrade {name} {}", directory.display());
     let remedy = match version > in_force {
-        true => format!("To switch it: {upgrade}"),
+        true => format!("To upgrade it: {upgrade}"),
         false => format!(
-            "This is another version {version}. To switch to it, give its manifest a version above {in_force}, then: {upgrade}"
+            "This is a different build with version {version}. To upgrade to it, set its manifest's version \
+                 above {in_force}, then run: {upgrade}"
         ),
     };
     Stopped::new(Exit::Blocked, what, remedy)
@@ -224,7 +225,7 @@ async fn run(
         && !flags.json
     {
         let bytes = output::grouped(module.len() as u64);
-        output::line(format!("sending the module, {bytes} bytes"))?;
+        output::line(format!("uploading the module, {bytes} bytes"))?;
     }
     let id = package.plan(admin, options).await?;
     let watch = Watch::new(Shown::json_if(flags.json), environment)
@@ -249,16 +250,17 @@ fn conclude(change: &ChangeRecord, flags: &ClusterFlags, environment: &Environme
     let at = change
         .switch_index
         .map_or_else(String::new, |index| format!(", since index {index}"));
-    output::line(format!("{} version {} answers{at}", change.application, change.to))?;
+    output::line(format!("{} version {} is active{at}", change.application, change.to))?;
     if change.stage == Stage::Switched && change.from.is_some() {
         let id = change.id;
         output::line(format!(
-            "back: seachange change revert {id}    for good: seachange change finalize {id}"
+            "to revert: seachange change revert {id}    to make permanent: seachange change finalize {id}"
         ))?;
         if let Some(by) = change.confirm_by_ms {
             let left = output::time_left(by, environment.clock.wall_ms());
             output::line(format!(
-                "it goes back by itself in {left}, unless you confirm it: seachange change confirm {id}"
+                "the upgrade will be reverted automatically in {left}, unless you confirm it: seachange change \
+                     confirm {id}"
             ))?;
         }
     }

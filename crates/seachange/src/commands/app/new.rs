@@ -54,17 +54,19 @@ impl Arguments {
     pub fn run(self) -> anyhow::Result<()> {
         if !is_name(&self.name) {
             let what = format!("an application cannot be named {:?}", self.name);
-            return Err(Stopped::usage(what, "Use 1 to 64 of a-z 0-9 - _, a letter first.").into());
+            return Err(Stopped::usage(what, "Use 1 to 64 of a-z 0-9 - _, starting with a letter.").into());
         }
         let directory = self.within.join(&self.name);
         if directory.exists() {
-            let what = format!("{} exists already", directory.display());
-            return Err(Stopped::failed(what, "Choose another name, or another place with --within.").into());
+            let what = format!("{} already exists", directory.display());
+            return Err(
+                Stopped::failed(what, "Choose another name, or another parent directory with --within.").into(),
+            );
         }
         let sdk = match &self.sdk {
             Some(sdk) => sdk.canonicalize().map_err(|error| {
-                let what = format!("there is no sdk in {}: {error}", sdk.display());
-                Stopped::failed(what, "Leave --sdk out: this program carries the sources.")
+                let what = format!("cannot find the SDK in {}: {error}", sdk.display());
+                Stopped::failed(what, "Omit --sdk to use the bundled sources.")
             })?,
             None => {
                 let sources = sdk_sources::files()?;
@@ -74,7 +76,8 @@ impl Arguments {
         };
         write(&directory, &skeleton(&self.name, &sdk))?;
         output::line(format!(
-            "{} is ready: the code in src/lib.rs, what it takes and keeps in manifest.toml, how to build and run it in README.md",
+            "{} is ready: src/lib.rs has the code, manifest.toml declares its commands and tables, and README.md \
+                 explains how to build and run it",
             directory.display()
         ))
     }
@@ -84,7 +87,7 @@ fn write(directory: &Path, files: &[(&str, String)]) -> anyhow::Result<()> {
     for (path, text) in files {
         let path = directory.join(path);
         if let Some(parent) = path.parent() {
-            std::fs::create_dir_all(parent).with_context(|| format!("cannot make {}", parent.display()))?;
+            std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
         }
         std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }

@@ -38,29 +38,32 @@ fn parse_difference(text: &str) -> Result<String, String> {
 fn parse(text: &str) -> Result<RehearsalRequest, String> {
     let mut asked = RehearsalRequest::default();
     let once = |before: Option<u64>, what: &str| match before {
-        Some(_) => Err(format!("it says twice {what}: leave out one of the two")),
+        Some(_) => Err(format!("{what} is given twice: remove one of the values")),
         None => Ok(()),
     };
     for part in text.split(',').map(str::trim) {
         if let Some(many) = part.strip_prefix("1-in-") {
             let many = many
                 .parse()
-                .map_err(|_| format!("{part}: K is a number, as in 1-in-10"))?;
-            once(asked.one_in, "one command in how many")?;
+                .map_err(|_| format!("{part}: K must be a number, as in 1-in-10"))?;
+            once(asked.one_in, "the sampling rate")?;
             asked.one_in = Some(many);
         } else if let Ok(commands) = part.parse() {
-            once(asked.commands, "on how many commands")?;
+            once(asked.commands, "the number of commands")?;
             asked.commands = Some(commands);
         } else {
             let time = humantime::parse_duration(part).map_err(|error| {
-                format!("{part:?} is no number of commands, no time and no 1-in-K ({error}): 10000, 10m or 1-in-10")
+                format!(
+                    "{part:?} is not a number of commands, a duration or 1-in-K ({error}): use a value such as \
+                     10000, 10m or 1-in-10"
+                )
             })?;
-            once(asked.for_ms, "for how long")?;
+            once(asked.for_ms, "the duration")?;
             asked.for_ms = Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         }
     }
     match (asked.commands, asked.for_ms) {
-        (None, None) => Err("say on how many commands, or for how long, too: 1000,1-in-10".to_owned()),
+        (None, None) => Err("also specify a number of commands or a duration, as in 1000,1-in-10".to_owned()),
         _ => Ok(asked),
     }
 }

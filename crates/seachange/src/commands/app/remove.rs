@@ -64,11 +64,10 @@ impl RemoveArguments {
             return output::json(&removed);
         }
         let (app, index) = (&self.app, removed.index);
+        output::line(format!("{app} is out of service since index {index}; its data is kept"))?;
         output::line(format!(
-            "{app} answers nothing any more, since index {index}; its data is kept"
-        ))?;
-        output::line(format!(
-            "back: seachange app install DIRECTORY    data away: seachange app purge {app} --for-good"
+            "to restore: seachange app install DIRECTORY    to delete the data: seachange app purge {app} \
+                 --for-good"
         ))
     }
 }
@@ -81,16 +80,13 @@ impl PurgeArguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         if !self.for_good {
             let what = match &self.table {
-                Some(table) => format!(
-                    "a purge deletes all rows of table {table} of {}, and nothing brings them back",
-                    self.app
-                ),
+                Some(table) => format!("a purge permanently deletes all rows of table {table} of {}", self.app),
                 None => format!(
-                    "a purge deletes all rows, events and consumers of {}, and nothing brings them back",
+                    "a purge permanently deletes all rows, events and consumers of {}",
                     self.app
                 ),
             };
-            return Err(Stopped::usage(what, "If that is what you want, add --for-good.").into());
+            return Err(Stopped::usage(what, "To confirm, add --for-good.").into());
         }
         let admin = self.cluster.admin(&environment)?;
         let mut pieces = 0_u64;
@@ -117,7 +113,7 @@ impl PurgeArguments {
                 None => self.app.clone(),
             };
             let many = if pieces == 1 { "" } else { "s" };
-            return output::line(format!("{what} is gone, in {} piece{many}", output::grouped(pieces)));
+            return output::line(format!("{what} was purged in {} step{many}", output::grouped(pieces)));
         }
     }
 }

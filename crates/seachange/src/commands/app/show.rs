@@ -157,18 +157,14 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
     for (command, version, becomes) in taken(app) {
         match becomes == version {
             true => row(&command, version, ""),
-            false => row(
-                &command,
-                version,
-                &format!(", taken by an upcast into version {becomes}"),
-            ),
+            false => row(&command, version, &format!(", upcast to version {becomes}")),
         }
         shown.insert((command, version));
     }
     // Add the commands that only earlier versions accepted.
     for used in &usage.commands {
         if !shown.contains(&(used.command.clone(), used.version)) {
-            row(&used.command, used.version, ", not taken any more");
+            row(&used.command, used.version, ", no longer accepted");
         }
     }
     let mut text = output::columns(&rows);
@@ -233,7 +229,7 @@ fn none(app: &ApplicationInfo) -> &'static str {
 
 fn describe(app: &ApplicationInfo) -> String {
     let mut lines = vec![match (app.in_force, &app.removed) {
-        (Some(version), _) => format!("{}: version {version} answers", app.name),
+        (Some(version), _) => format!("{}: version {version} is active", app.name),
         (None, Some(removed)) => {
             let reason = match removed.reason.as_str() {
                 "" => String::new(),
@@ -244,7 +240,7 @@ fn describe(app: &ApplicationInfo) -> String {
                 app.name, removed.index
             )
         }
-        (None, None) => format!("{}: no version answers yet", app.name),
+        (None, None) => format!("{}: no version is active yet", app.name),
     }];
     let newest_first = app.versions.iter().rev().enumerate();
     let shown = newest_first.filter(|(age, it)| *age < VERSIONS_SHOWN || Some(it.manifest.version) == app.in_force);
@@ -264,16 +260,19 @@ fn describe(app: &ApplicationInfo) -> String {
     }
     for table in &app.kept_tables {
         lines.push(format!(
-            "table {table}: no longer named, its rows are kept until they are purged: seachange app purge {} --table {table} --for-good",
+            "table {table}: no longer declared; its rows are kept until they are purged: seachange app purge {} \
+                 --table {table} --for-good",
             app.name
         ));
     }
     if let Some(change) = app.change {
-        lines.push(format!("change {change} is under way: seachange change show {change}"));
+        lines.push(format!(
+            "change {change} is in progress: seachange change show {change}"
+        ));
     }
     if let Some(change) = app.reversible {
         lines.push(format!(
-            "change {change} can be taken back: seachange change revert {change}"
+            "change {change} can be reverted: seachange change revert {change}"
         ));
     }
     output::joined(&lines)
@@ -285,7 +284,7 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
         CodeSource::Module { digest, .. } => format!("module {}", digest.get(..8).unwrap_or(digest)),
         CodeSource::Native => "linked in".to_owned(),
     };
-    let state = if version.let_go { ", let go" } else { "" };
+    let state = if version.let_go { ", retired" } else { "" };
     let mut lines = vec![format!(
         "version {}, {code}{state}: {}",
         manifest.version, manifest.about

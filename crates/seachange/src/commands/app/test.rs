@@ -14,11 +14,12 @@ use crate::package::Package;
 /// Flags of `app test`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange app test ./ledger-2 ./monday.recording
 
-Make a recording with: seachange replay --data ./copy --from-index 100 --to-index 900 --record ./monday.recording
-Exit code 1 says that something differs.")]
+Create a recording with: seachange replay --data ./copy --from-index 100 --to-index 900 --record ./monday.recording
+The exit code is 1 if there are differences.")]
 pub struct TestArguments {
     /// Directory that contains the version's manifest.toml and the module that it names
     pub directory: PathBuf,
@@ -46,7 +47,7 @@ impl TestArguments {
         if !self.json {
             let (first, last) = recording.versions;
             output::line(format!(
-                "{} commands of {} behind entry {}, recorded under version {first} to {last}, run under version {}",
+                "{} commands of {} after entry {}, recorded with versions {first} to {last}, run with version {}",
                 output::grouped(recording.commands() as u64),
                 recording.application,
                 output::grouped(recording.start.0),
@@ -60,10 +61,10 @@ impl TestArguments {
         found.tables(&trial.tables(self.limit as usize).map_err(|error| explain(&error))?)?;
         if found.is_any() {
             let what = format!(
-                "version {} of {} does not do what was recorded",
+                "version {} of {} does not match the recording",
                 candidate.manifest.version, candidate.manifest.application
             );
-            let remedy = "Where it is meant to differ, record anew under this version once it is in force.";
+            let remedy = "If the differences are intended, make a new recording once this version is active.";
             return Err(Stopped::failed(what, remedy).coded("recording_differs").into());
         }
         Ok(())

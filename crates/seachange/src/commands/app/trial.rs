@@ -57,10 +57,10 @@ pub(super) async fn run(
         0 => Ok(()),
         differed => {
             let what = format!(
-                "{} commands came out otherwise; nothing was switched",
+                "{} commands had different results; the version was not activated",
                 output::grouped(differed)
             );
-            let remedy = "--expect-difference names what is meant to.";
+            let remedy = "Declare intended differences with --expect-difference.";
             Err(Stopped::new(Exit::Warnings, what, remedy).into())
         }
     }

@@ -15,7 +15,7 @@ pub fn show(outlook: &MembersOutlook, json: bool) -> anyhow::Result<()> {
         false => output::line(text(outlook))?,
     }
     match &outlook.refused {
-        Some(why) => Err(Stopped::new(Exit::Blocked, format!("it would be refused: {why}"), "").into()),
+        Some(why) => Err(Stopped::new(Exit::Blocked, format!("the change would be rejected: {why}"), "").into()),
         None => Ok(()),
     }
 }

@@ -102,15 +102,19 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let is_made = |table: &MigrationTableRecord| table.program.is_some() || table.command.is_some();
     if migration.tables.iter().all(is_made) {
-        let remedy = "Look at some rows of both clusters yourself (`seachange get`).";
-        return Err(Stopped::failed("nothing was compared: programs or commands make all documents", remedy).into());
+        let remedy = "Compare some rows of both clusters manually (`seachange get`).";
+        return Err(Stopped::failed(
+            "nothing was compared: every table is transformed by a program or a command",
+            remedy,
+        )
+        .into());
     }
     let there = remote.cluster(here, &migration.cluster, &migration.from).await?;
     let (mut rows, mut different) = (0, 0);
     for table in &migration.tables {
         if is_made(table) {
             output::progress(format!(
-                "table {} is left out: a program or a command makes its documents",
+                "skipping table {}: it is transformed by a program or a command",
                 table.to
             ));
             continue;
@@ -138,10 +142,11 @@ pub(super) async fn run(
     let rows = output::grouped(rows);
     match different {
         0 if cluster.json => Ok(()),
-        0 => output::line(format!("{rows} rows are alike in both clusters.")),
+        0 => output::line(format!("{rows} rows are identical in both clusters.")),
         count => {
             let what = format!("{count} of {rows} rows differ");
-            let remedy = "Start another migration for those that are missing or old here; delete those that only this cluster has.";
+            let remedy = "Start another migration to copy missing or outdated rows; delete the rows that exist only in this \
+                 cluster.";
             Err(Stopped::failed(what, remedy).into())
         }
     }
@@ -178,7 +183,8 @@ async fn ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Resul
 
 /// Parses a range's digest.
 fn number(range: &RangeDigest) -> anyhow::Result<u128> {
-    u128::from_str_radix(&range.digest, 16).with_context(|| format!("a cluster gave {:?} for a digest", range.digest))
+    u128::from_str_radix(&range.digest, 16)
+        .with_context(|| format!("a cluster returned the invalid digest {:?}", range.digest))
 }
 
 /// Decodes the key from a cursor.

@@ -44,9 +44,9 @@ pub(super) async fn run(there: &Admin, arguments: &StartArguments) -> anyhow::Re
     for (name, count) in &tables {
         output::line(format!("  {name}: {} rows", output::grouped(*count)))?;
     }
-    let pace = seconds.map(|seconds| format!(", in {} s at least", output::grouped(seconds)));
+    let pace = seconds.map(|seconds| format!(", in at least {} s", output::grouped(seconds)));
     output::line(format!(
-        "{} rows would come{}; nothing was done.",
+        "{} rows would be copied{}; nothing was done.",
         output::grouped(rows),
         pace.unwrap_or_default()
     ))

@@ -65,7 +65,8 @@ impl Etcd {
         let Some(last) = page.kvs.last() else {
             if is_first {
                 let what = format!("etcd at {} has no key that begins with {:?}", self.address, self.prefix);
-                let remedy = "Where keys begin with a slash, two stand behind the address: etcd://HOST:PORT//PREFIX.";
+                let remedy =
+                    "If the keys begin with a slash, put two slashes after the address: etcd://HOST:PORT//PREFIX.";
                 return Err(Stopped::failed(what, remedy).into());
             }
             return Ok(Vec::new());
@@ -130,16 +131,17 @@ fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
         Watched::Result(result) => result,
         Watched::Error(error) if GOING.contains(&error.grpc_code) => return Ok(None),
         Watched::Error(error) => {
-            let what = format!("etcd tells no changes: {}", output::one_line(&error.message));
+            let what = format!("cannot watch etcd for changes: {}", output::one_line(&error.message));
             return Err(Stopped::failed(what, "").into());
         }
     };
     if result.canceled {
-        let what = format!(
-            "etcd tells no more changes: {}",
-            output::one_line(&result.cancel_reason)
-        );
-        return Err(Stopped::failed(what, "Start again: keys that have come are written as before.").into());
+        let what = format!("etcd cancelled the watch: {}", output::one_line(&result.cancel_reason));
+        return Err(Stopped::failed(
+            what,
+            "Start the migration again; importing the same keys again is safe.",
+        )
+        .into());
     }
     // Use the last event's revision, because the header has the newest revision even if earlier changes are still to
     // come.
@@ -235,14 +237,14 @@ fn post(path: &str, asked: &Value) -> anyhow::Result<HttpRequest> {
 fn read<T: DeserializeOwned>(line: &[u8]) -> anyhow::Result<T> {
     let unreadable = |error: serde_json::Error| {
         let said = output::one_line(&String::from_utf8_lossy(line)).into_owned();
-        Stopped::failed(format!("etcd's answer cannot be read ({error}): {said}"), "")
+        Stopped::failed(format!("cannot parse etcd's response ({error}): {said}"), "")
     };
     Ok(serde_json::from_slice(line).map_err(unreadable)?)
 }
 
 fn number(text: &str) -> anyhow::Result<i64> {
     text.parse()
-        .map_err(|_| anyhow::anyhow!("etcd gives {text:?} for a revision"))
+        .map_err(|_| anyhow::anyhow!("etcd returned the invalid revision {text:?}"))
 }
 
 /// Returns the first key with the prefix. In etcd, a zero byte means the start of the key space.
@@ -264,13 +266,20 @@ fn range_end(prefix: &[u8]) -> Vec<u8> {
 }
 
 fn unbase64(text: &str) -> anyhow::Result<Vec<u8>> {
-    from_base64(text).map_err(|why| anyhow::anyhow!("etcd's answer cannot be read: {why}"))
+    from_base64(text).map_err(|why| anyhow::anyhow!("cannot parse etcd's response: {why}"))
 }
 
 fn text(encoded: &str) -> anyhow::Result<String> {
     String::from_utf8(unbase64(encoded)?).map_err(|error| {
-        let what = format!("etcd has {:?}, which is no text", output::text(error.as_bytes()));
-        Stopped::failed(what, "Only text comes from there: give a prefix that has no other.").into()
+        let what = format!(
+            "etcd contains {:?}, which is not valid UTF-8",
+            output::text(error.as_bytes())
+        );
+        Stopped::failed(
+            what,
+            "Only UTF-8 keys and values can be imported: use a prefix that excludes the others.",
+        )
+        .into()
     })
 }
 
@@ -311,7 +320,7 @@ mod tests {
         );
         let created = br#"{"result":{"header":{"revision":"9"},"created":true}}"#;
         let created = read_changes(created, "").unwrap().unwrap();
-        assert_eq!(created.revision, None, "older changes may come yet");
+        assert_eq!(created.revision, None, "older changes may still arrive");
         let closing = br#"{"error":{"grpc_code":14,"http_code":503,"message":"transport is closing"}}"#;
         assert!(read_changes(closing, "").unwrap().is_none());
         let compacted = br#"{"result":{"header":{"revision":"9"},"canceled":true,"compact_revision":"5","cancel_reason":"compacted"}}"#;

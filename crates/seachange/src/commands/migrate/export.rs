@@ -17,11 +17,12 @@ const PAGE_ROWS: usize = 1000;
 /// Flags of `migrate export`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Examples:
   seachange migrate export --app ledger --out ledger.ndjson
   seachange migrate export --app ledger --table accounts
 
-Each line has the table, the key and the document. `seachange migrate start --from ledger.ndjson` reads it.")]
+Each line contains the table, the key and the document. Import the file with `seachange migrate start --from ledger.ndjson`.")]
 pub struct ExportArguments {
     /// Name of the application
     #[arg(long)]
@@ -85,7 +86,11 @@ impl ExportArguments {
         out.flush()?;
         if let Some((file, path)) = file.as_ref().zip(self.out.as_ref()) {
             crate::durable_file::sync(file, path).with_context(|| format!("cannot write {}", path.display()))?;
-            output::progress(format!("{} rows are in {}", output::grouped(count), path.display()));
+            output::progress(format!(
+                "exported {} rows to {}",
+                output::grouped(count),
+                path.display()
+            ));
         }
         Ok(())
     }

@@ -72,16 +72,20 @@ impl Source {
 fn check_flags(source: &Source, arguments: &StartArguments) -> anyhow::Result<()> {
     let named = &arguments.tables;
     if named.len() > 1 || named.iter().any(|name| name.contains('=')) {
-        let remedy = "Give --table once, or not at all where each line names its table.";
-        return Err(Stopped::usage("rows from elsewhere go to one table", remedy).into());
+        let remedy = "Specify --table once, or omit it if each line names its table.";
+        return Err(Stopped::usage(
+            "an import from a file or etcd accepts only one --table, without renaming",
+            remedy,
+        )
+        .into());
     }
     if arguments.follow && matches!(source, Source::File(_)) {
-        let remedy = "Leave --follow out: what is in the file comes once.";
-        return Err(Stopped::usage("a file is not followed", remedy).into());
+        let remedy = "Omit --follow: a file is imported once.";
+        return Err(Stopped::usage("a file cannot be followed", remedy).into());
     }
     if arguments.follow && arguments.within.is_some() {
-        let remedy = "Leave --within out: it goes on until Ctrl-C.";
-        return Err(Stopped::usage("what is followed has no last row", remedy).into());
+        let remedy = "Omit --within: the import runs until Ctrl-C.";
+        return Err(Stopped::usage("--within cannot be used with --follow", remedy).into());
     }
     Ok(())
 }
@@ -167,8 +171,11 @@ impl Sending<'_> {
         let table = self.default.clone().or(found.table);
         let Some(table) = table.filter(|table| self.known.contains(table)) else {
             let known: Vec<&str> = self.known.iter().map(String::as_str).collect();
-            let what = format!("{place} names no table that the application has: {}", known.join(", "));
-            return Err(Stopped::failed(what, "Say where its rows go with --table.").into());
+            let what = format!(
+                "{place} does not name one of the application's tables: {}",
+                known.join(", ")
+            );
+            return Err(Stopped::failed(what, "Specify the target table with --table.").into());
         };
         if table != self.batch.table || self.batch.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES {
             self.send(false).await?;
@@ -194,8 +201,9 @@ impl Sending<'_> {
         match taken.stuck {
             None => Ok(()),
             Some(why) => {
-                let what = format!("row {} cannot be taken: {}", sent + 1, output::one_line(&why));
-                let remedy = "Mend it, or leave it out with --transform, and start again: rows that have come are written as before.";
+                let what = format!("row {} cannot be imported: {}", sent + 1, output::one_line(&why));
+                let remedy =
+                    "Fix the row, or omit it with --transform, and start again; importing the same rows again is safe.";
                 Err(Stopped::failed(what, remedy).into())
             }
         }
@@ -225,7 +233,7 @@ impl Sending<'_> {
 
     async fn file(&mut self, path: &str, key: Option<&str>) -> anyhow::Result<()> {
         let unreadable = |unreadable: crate::payloads::Unreadable| {
-            Stopped::failed(format!("{path} cannot be read: {}", unreadable.what), unreadable.remedy)
+            Stopped::failed(format!("cannot read {path}: {}", unreadable.what), unreadable.remedy)
         };
         let file: Box<dyn std::io::Read + Send> = match path {
             "-" => Box::new(std::io::stdin()),
@@ -241,7 +249,8 @@ impl Sending<'_> {
                 .content
                 .map_err(|why| Stopped::failed(format!("{place}: {why}"), ""))?;
             let found = read(&content, key).map_err(|why| {
-                let remedy = "Each line is {\"key\", \"document\"}, or any object whose key --key names.";
+                let remedy =
+                    "Each line must be {\"key\", \"document\"}, or any object with the key field that --key names.";
                 Stopped::failed(format!("{place}: {why}"), remedy)
             })?;
             self.take(found, &place).await?;
@@ -263,9 +272,7 @@ impl Sending<'_> {
         if follow {
             self.send(false).await?;
             let sent = output::grouped(self.sent);
-            output::progress(format!(
-                "{sent} rows are here; changes come as they happen, until Ctrl-C"
-            ));
+            output::progress(format!("{sent} rows imported; following changes until Ctrl-C"));
             self.follow(&mut etcd, environment).await?;
         }
         Ok(())
@@ -313,7 +320,7 @@ fn read(content: &[u8], key: Option<&str>) -> Result<Found, String> {
     let key = match line.get(name) {
         Some(Value::String(key)) => key.clone(),
         Some(Value::Number(key)) => key.to_string(),
-        _ => return Err(format!("it has no field {name:?} with a text or a number")),
+        _ => return Err(format!("the object has no string or number field {name:?}")),
     };
     let document = Some(String::from_utf8_lossy(content).into_owned());
     Ok(Found {

@@ -23,12 +23,13 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// Flags of `migrate switch`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Examples:
   seachange migrate switch --from blue:7070 --at green:7070
   seachange migrate switch --from blue:7070 --at green:7070 --leave ledger.audit
 
---at names the cluster that takes over. All tables and streams of the other one come there already: `seachange migrate start --follow`.
-The other cluster stops for a moment, and passes requests on from then on. `seachange migrate revert` leads back.")]
+--at specifies the cluster that takes over. It must already follow all tables and streams of the other one: `seachange migrate start --follow`.
+The other cluster pauses briefly, and then forwards all requests. `seachange migrate revert` switches back.")]
 pub struct SwitchArguments {
     /// HTTP addresses of nodes of the cluster that currently serves
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
@@ -78,11 +79,12 @@ pub struct RevertArguments {
 /// Flags of `migrate reopen`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Example:
   seachange migrate reopen --at blue:7070
 
-The other cluster must be down for good. What clients wrote there is lost, but for what had come back, and what it still acknowledges is
-lost as well. Where it runs, `seachange migrate revert` loses nothing.")]
+The other cluster must be permanently down. Writes that it had not yet replicated back are lost, and so are any that it acknowledges
+later. If it is still running, use `seachange migrate revert`, which loses nothing.")]
 pub struct ReopenArguments {
     /// Reopen even if the other cluster responds
     #[arg(long)]
@@ -244,8 +246,8 @@ async fn last(admin: &Admin, is_meant: impl Fn(Stage) -> bool) -> anyhow::Result
     let found = all.into_iter().rev().find(|one| is_meant(one.stage));
     Ok(found.ok_or_else(|| {
         Stopped::failed(
-            "this cluster has taken over from no other one, or there is no way back any more",
-            "--at names the cluster that serves now. `seachange migrate switch` takes over.",
+            "this cluster has not taken over from another one, or the takeover can no longer be reverted",
+            "--at must specify the cluster that currently serves. To take over, use `seachange migrate switch`.",
         )
     })?)
 }
@@ -253,7 +255,7 @@ async fn last(admin: &Admin, is_meant: impl Fn(Stage) -> bool) -> anyhow::Result
 async fn one(admin: &Admin, id: u64) -> anyhow::Result<TakeoverRecord> {
     let all = admin.takeovers().await.map_err(explain)?.takeovers;
     let found = all.into_iter().find(|one| one.id == id);
-    Ok(found.ok_or_else(|| Stopped::failed(format!("there is no change {id}"), "It is not kept any more."))?)
+    Ok(found.ok_or_else(|| Stopped::failed(format!("there is no change {id}"), "It is no longer retained."))?)
 }
 
 /// Waits until it is decided which cluster serves.
@@ -281,8 +283,8 @@ async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Envi
                 if !is_told && stopped_since.is_some_and(|since| clock.now() - since > SILENCE_MAX) {
                     is_told = true;
                     output::progress(format!(
-                        "The other cluster has stopped and gives no answer now; it is asked again and again. Only if it is lost for good: \
-                         seachange migrate switch --force --from {}",
+                        "The other cluster has paused and is not responding; retrying. Only if it is permanently \
+                             lost, run: seachange migrate switch --force --from {}",
                         found.from.join(",")
                     ));
                 }
@@ -290,7 +292,8 @@ async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Envi
             }
             Stage::Aborted => {
                 progress.clear();
-                let remedy = "Nothing is lost, and the other cluster serves on: mend what is wrong, and do this again.";
+                let remedy =
+                    "Nothing was lost, and the other cluster continues to serve: fix the problem and try again.";
                 return Err(Stopped::failed(output::one_line(&found.last), remedy).into());
             }
             Stage::Switched | Stage::Finalized | Stage::Reverted => {
@@ -305,7 +308,7 @@ fn show(one: &TakeoverRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
     match cluster.json {
         true => output::json(one),
         false => output::line(format!(
-            "change {}: the clients of cluster {}: {}",
+            "change {}: takeover from cluster {}: {}",
             one.id,
             one.cluster,
             output::one_line(&one.last)

@@ -38,35 +38,38 @@ impl Plan {
         let best = survivors
             .iter()
             .max_by_key(|survivor| (survivor.last_term, survivor.last, survivor.node));
-        let best = best.ok_or_else(|| refused("no survivor is named".to_owned(), ""))?;
+        let best = best.ok_or_else(|| refused("no survivor was specified".to_owned(), ""))?;
         if let Some(other) = survivors.iter().find(|survivor| survivor.cluster != best.cluster) {
             let what = format!(
-                "{} is of cluster {}, {} of cluster {}",
+                "{} belongs to cluster {}, but {} belongs to cluster {}",
                 best.name, best.cluster, other.name, other.cluster
             );
-            return Err(refused(what, "Give survivors of one cluster."));
+            return Err(refused(what, "Specify survivors of a single cluster."));
         }
         let known = survivors.iter().flat_map(|survivor| survivor.names.clone());
         let names: BTreeMap<u64, String> = known.collect();
         let dead = named(&names, destroyed)?;
         let here: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.node).collect();
         if let Some(node) = here.iter().find(|node| dead.contains_key(node)) {
-            return Err(refused(format!("node {node} cannot be destroyed and a survivor"), ""));
+            return Err(refused(
+                format!("node {node} cannot be both destroyed and a survivor"),
+                "",
+            ));
         }
         let is_majority = |nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>| (voters & nodes).len() * 2 > voters.len();
         if best.voters.iter().all(|voters| is_majority(&here, voters)) {
-            let what = "a majority of the voters is there, so nothing is to be forced".to_owned();
+            let what = "a majority of the voters has survived, so no recovery is needed".to_owned();
             return Err(refused(
                 what,
-                "Start them, and take out whoever is gone: seachange members remove.",
+                "Start them, and remove the lost members with seachange members remove.",
             ));
         }
         // Learners must be accounted for too, because one may have more entries than the other survivors.
         let is_unaccounted = |(node, _): &(&u64, &String)| !here.contains(node) && !dead.contains_key(node);
         if let Some((node, name)) = names.iter().find(is_unaccounted) {
             return Err(refused(
-                format!("{name} (node {node}) is a member, and it is not said what became of it"),
-                "Collect what it holds, or name it with --destroyed if it will never run again.",
+                format!("{name} (node {node}) is a member, but is listed as neither a survivor nor destroyed"),
+                "Run recover collect on it, or list it with --destroyed if it will never run again.",
             ));
         }
         // Every committed entry is stored on a majority. If the lost members alone are not a majority, some survivor
@@ -91,20 +94,21 @@ impl Plan {
                 output::grouped(*last),
                 warnings::lost_entries(*last)
             ),
-            false => "nothing that was acknowledged is lost".to_owned(),
+            false => "no acknowledged commands are lost".to_owned(),
         };
         let kept = match last.saturating_sub(self.committed) {
             0 => String::new(),
             kept => format!(
-                "\nkept are {} entries that may never have been acknowledged: {} to {}",
+                "\nthe plan keeps {} entries that may never have been acknowledged: {} to {}",
                 output::grouped(kept),
                 output::grouped(self.committed + 1),
                 output::grouped(*last)
             ),
         };
         format!(
-            "the cluster goes on from what {name} holds, without {}\n{lost}{kept}\nif a majority of those runs on anywhere, it goes on \
-             taking commands: be sure that they are destroyed or cut off for good",
+            "the cluster continues from the log of {name}, without {}\n{lost}{kept}\nif a majority of those \
+                 members still runs anywhere, it keeps accepting commands: make sure that they are destroyed or \
+                 permanently isolated",
             gone.join(" and ")
         )
     }
@@ -118,12 +122,16 @@ impl Plan {
         if self.destroyed.contains_key(&self.survivor.node) {
             return Err(Stopped::failed(
                 "the plan names its survivor as destroyed",
-                "Plan again.",
+                "Create the plan again.",
             ));
         }
         let (index, term) = (Index(self.survivor.last), Term(self.survivor.last_term));
-        let cluster = u64::from_str_radix(&self.survivor.cluster, 16)
-            .map_err(|_| Stopped::failed(format!("{:?} is no cluster's id", self.survivor.cluster), "Plan again."))?;
+        let cluster = u64::from_str_radix(&self.survivor.cluster, 16).map_err(|_| {
+            Stopped::failed(
+                format!("{:?} is not a valid cluster id", self.survivor.cluster),
+                "Create the plan again.",
+            )
+        })?;
         let how = Recover {
             survivor: NodeId(self.survivor.node),
             dead: self.destroyed.keys().copied().map(NodeId).collect(),
@@ -143,8 +151,8 @@ fn named(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u
         match found[..] {
             [(node, name)] => Ok((*node, name.clone())),
             [] => Err(Stopped::failed(
-                format!("no member is called {named:?}"),
-                "Give names or ids of members.",
+                format!("no member is named {named:?}"),
+                "Specify the names or ids of members.",
             )),
             _ => {
                 let ids: Vec<String> = found.iter().map(|(node, _)| node.to_string()).collect();

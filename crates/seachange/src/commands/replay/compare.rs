@@ -41,7 +41,7 @@ pub fn run(
     both.go_on_to(last);
     if !arguments.json {
         output::line(format!(
-            "trying version {} of {} from entry {} to {}, beside what was",
+            "comparing version {} of {} with the original run, from entry {} to {}",
             candidate.manifest.version,
             candidate.manifest.application,
             output::grouped(at.next().0),
@@ -65,7 +65,7 @@ pub fn run(
         let digests = json!({ "what": "digests", "was": real.to_string(), "would_be": other.to_string() });
         output::json(&digests)?;
     } else {
-        output::line(format!("digest {real} as it was, {other} as it would be"))?;
+        output::line(format!("digest: {real} (original), {other} (candidate)"))?;
     }
     Ok(tally)
 }
@@ -182,7 +182,7 @@ impl Differences {
             }));
         }
         output::line(format!(
-            "of {} commands {} would have been answered otherwise; the events of {} entries would have been others",
+            "compared {} commands: {} replies would differ, and the events of {} entries would differ",
             output::grouped(self.commands),
             output::grouped(self.outcomes),
             output::grouped(self.events)
@@ -191,7 +191,7 @@ impl Differences {
             let unread = match table.rows_unread {
                 0 => String::new(),
                 unread => format!(
-                    ", {} of them since the version tried cannot read them",
+                    ", {} of them because the candidate version cannot read them",
                     output::grouped(unread)
                 ),
             };

@@ -40,13 +40,13 @@ impl Place {
             }
         };
         if disk.exists(&directory)? && !disk.list(&directory)?.is_empty() {
-            let remedy = "Name a directory that is new or empty.";
+            let remedy = "Specify a new or empty directory.";
             return Err(Stopped::failed(format!("{} is not empty", directory.display()), remedy).into());
         }
         store::durable::create_dir_all(&**disk, &directory)?;
         let lock = disk.lock(&directory.join(LOCK)).map_err(|error| {
             let what = format!("{} is in use: {error}", directory.display());
-            Stopped::failed(what, "Name a directory that is new or empty.")
+            Stopped::failed(what, "Specify a new or empty directory.")
         })?;
         Ok(Place {
             disk: disk.clone(),
@@ -102,7 +102,7 @@ pub struct Copied {
 /// Parses the value of `--from`, a URL or a bare `HOST:PORT`, into an address.
 pub fn address(url: &str) -> Result<String, String> {
     if url.starts_with("https://") {
-        return Err("nodes speak no TLS yet: give http://HOST:PORT".to_owned());
+        return Err("https:// URLs are not supported here: use http://HOST:PORT".to_owned());
     }
     let address = url.strip_prefix("http://").unwrap_or(url);
     let address = address.strip_suffix('/').unwrap_or(address);
@@ -147,19 +147,20 @@ pub async fn copy(
                 });
             }
             Err(Broken::Moved(why, _)) if !again => {
-                output::progress(format!("{address}: {why}: beginning again"));
+                output::progress(format!("{address}: {why}: restarting the copy"));
                 replay::discard(&*environment.disk, place.directory())?;
                 again = true;
             }
             Err(Broken::Moved(why, code)) => {
-                let what = format!("{address}: {why}, and for the second time");
+                let what = format!("{address}: the copy failed twice: {why}");
                 let remedy = match code {
                     Code::EntriesPurged | Code::UnknownSnapshot => {
-                        "It makes snapshots faster than they can be copied: copy with --from-index, off another member, or while \
-                         there is less to do."
+                        "The node creates snapshots faster than they can be copied. Use --from-index, copy from \
+                             another member, or retry when the load is lower."
                     }
                     _ => {
-                        "Somebody else copies off it, or it was started again: wait a little, or copy off another member."
+                        "Another client is copying from the node, or the node restarted. Retry shortly, or copy \
+                             from another member."
                     }
                 };
                 return Err(Stopped::failed(what, remedy).coded(code.name()).into());
@@ -245,15 +246,15 @@ impl Copying<'_> {
             let piece = piece.map_err(|error| self.failed(&error))?;
             if piece.is_empty() || copy.bytes().saturating_add(piece.len() as u64) > total {
                 let what = format!(
-                    "{}: the snapshot as of entry {start} does not have {total} bytes",
+                    "{}: the snapshot at entry {start} does not have the expected size of {total} bytes",
                     self.address
                 );
-                return Err(Stopped::failed(what, "Copy it again.").coded("copy_failed").into());
+                return Err(Stopped::failed(what, "Retry the copy.").coded("copy_failed").into());
             }
             copy.put(&piece).map_err(stopped)?;
             progress.show(copy.bytes(), || {
                 format!(
-                    "copied {} of {} bytes of the snapshot as of entry {}",
+                    "copied {} of {} bytes of the snapshot at entry {}",
                     output::grouped(copy.bytes()),
                     output::grouped(total),
                     output::grouped(start.0)
@@ -268,10 +269,12 @@ impl Copying<'_> {
     fn start(&self, listing: &CopyRecord, from: Option<Index>, to: Option<Index>) -> Result<Index, Broken> {
         if listing.snapshot_format > SNAPSHOT.number && !listing.snapshots.is_empty() {
             let what = format!(
-                "{}: its snapshots are of format {}, and this binary knows up to {}",
+                "{}: the node's snapshots have format {}, but this binary only supports formats up to {}",
                 self.address, listing.snapshot_format, SNAPSHOT.number
             );
-            return Err(Stopped::failed(what, "Replay with a binary of the node's release.").into());
+            return Err(
+                Stopped::failed(what, "Run the replay with a binary from the same release as the node.").into(),
+            );
         }
         let (first, last) = (Index(listing.first), Index(listing.last));
         let nothing = (first <= Index(1)).then_some(Index(0));
@@ -284,7 +287,7 @@ impl Copying<'_> {
 
     fn owner(&self, listing: &CopyRecord) -> Result<(ClusterId, NodeId), Broken> {
         let cluster = u64::from_str_radix(&listing.cluster, 16);
-        let cluster = cluster.map_err(|_| self.unreadable(&format!("its cluster's id is {:?}", listing.cluster)))?;
+        let cluster = cluster.map_err(|_| self.unreadable(&format!("invalid cluster id {:?}", listing.cluster)))?;
         Ok((ClusterId(cluster), NodeId(listing.node)))
     }
 
@@ -300,14 +303,18 @@ impl Copying<'_> {
             let digest = StateDigest::parse(digest);
             Ok(Said {
                 index: Index(index),
-                digest: digest.ok_or_else(|| self.unreadable("what it says of its digest is none"))?,
+                digest: digest.ok_or_else(|| self.unreadable("the node reported an invalid digest"))?,
             })
         });
         said.collect()
     }
 
     fn unreadable(&self, what: &str) -> Stopped {
-        Stopped::failed(format!("{}: {what}", self.address), "Is it a node of Seachange?").coded("copy_failed")
+        Stopped::failed(
+            format!("{}: {what}", self.address),
+            "Check that the address belongs to a Seachange node.",
+        )
+        .coded("copy_failed")
     }
 
     fn failed(&self, error: &Error) -> Broken {
@@ -330,22 +337,27 @@ fn refused(address: &str, error: &Error) -> Stopped {
     match error {
         // Copy requests do not modify data, so an unknown outcome only means that the node is unreachable.
         Error::Unavailable(_) | Error::OutcomeUnknown(_) => {
-            let remedy = "Name the HTTP address of a node that runs: seachange status shows those of all members.";
+            let remedy =
+                "Specify the HTTP address of a running node. `seachange status` lists the addresses of all members.";
             Stopped::new(Exit::Unreachable, what, remedy)
         }
         Error::Problem(problem) => {
             let remedy = match problem.code {
-                Code::Unavailable => "It cannot give what it has now: copy off another member.",
-                Code::CopyUnderWay => "Copy off another member, or wait until the other copy has ended.",
+                Code::Unavailable => "The node cannot provide its data right now. Copy from another member.",
+                Code::CopyUnderWay => "Copy from another member, or wait for the other copy to finish.",
                 Code::NotFound | Code::MethodNotAllowed => {
-                    "The node's binary gives no copies: bring it up to this one's release, or copy its data directory."
+                    "The node's release does not support copying. Upgrade it to this release, or copy its data \
+                         directory."
                 }
-                _ => "Name the HTTP address of a node of Seachange: seachange status shows those of all members.",
+                _ => {
+                    "Specify the HTTP address of a Seachange node. `seachange status` lists the addresses of all \
+                     members."
+                }
             };
             Stopped::failed(what, remedy).coded(problem.code.name())
         }
         Error::Unreadable { .. } | Error::Invalid(_) => {
-            Stopped::failed(what, "Is it a node of Seachange?").coded(error.code().name())
+            Stopped::failed(what, "Check that the address belongs to a Seachange node.").coded(error.code().name())
         }
     }
 }
@@ -449,7 +461,7 @@ mod tests {
             for part in ["log", "snapshots"] {
                 std::fs::create_dir(keep.join(part)).unwrap();
             }
-            assert!(Place::new(&disk, Some(&keep)).is_err(), "it is not empty");
+            assert!(Place::new(&disk, Some(&keep)).is_err(), "the directory is not empty");
             if whole {
                 place.finish();
             }

@@ -23,8 +23,8 @@ impl<'a> Taking<'a> {
     pub fn new(arguments: &'a Arguments) -> anyhow::Result<Taking<'a>> {
         let file = arguments.record.as_deref();
         if let Some(file) = file.filter(|file| file.exists()) {
-            let what = format!("{} exists already", file.display());
-            return Err(Stopped::failed(what, "Name a new file.").into());
+            let what = format!("{} already exists", file.display());
+            return Err(Stopped::failed(what, "Specify a file that does not exist.").into());
         }
         Ok(Taking {
             file,
@@ -45,8 +45,11 @@ impl<'a> Taking<'a> {
             (None, [only]) => only.as_str(),
             (None, names) => {
                 let names = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-                let what = format!("there is not one application before entry {}: {names}", self.from);
-                return Err(Stopped::usage(what, "Name the one to record with --app.").into());
+                let what = format!(
+                    "expected exactly one application before entry {}, found: {names}",
+                    self.from
+                );
+                return Err(Stopped::usage(what, "Use --app to select the application to record.").into());
             }
         };
         self.recording = Some(Recording::begin(replay, name).map_err(|error| explain(&error))?);
@@ -83,7 +86,8 @@ impl<'a> Taking<'a> {
             }));
         }
         output::line(format!(
-            "recorded {} commands of {application} with what came of them: {} ({} bytes); it holds payloads and documents",
+            "recorded {} commands of {application} and their outcomes in {} ({} bytes); the file contains \
+                 payloads and documents",
             output::grouped(commands as u64),
             file.display(),
             output::grouped(bytes.len() as u64)

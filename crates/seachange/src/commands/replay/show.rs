@@ -36,7 +36,7 @@ impl Show {
         let snapshot = match copied.start {
             Index(0) => String::new(),
             start => format!(
-                "the snapshot as of entry {} ({} bytes) and ",
+                "the snapshot at entry {} ({} bytes) and ",
                 output::grouped(start.0),
                 output::grouped(copied.snapshot_bytes)
             ),
@@ -45,7 +45,7 @@ impl Show {
             .map(|keep| format!("; kept in {}", keep.display()))
             .unwrap_or_default();
         output::line(format!(
-            "copied off {} at {address}: {snapshot}{} entries up to entry {}{kept}",
+            "copied from {} at {address}: {snapshot}{} entries up to entry {}{kept}",
             copied.name,
             output::grouped(entries),
             output::grouped(copied.last.0)
@@ -68,10 +68,11 @@ impl Show {
         }
         let begins = match start {
             Index(0) => "from entry 1".to_owned(),
-            start => format!("from the state as of entry {} (snapshot)", output::grouped(start.0)),
+            start => format!("from the snapshot at entry {}", output::grouped(start.0)),
         };
         output::line(format!(
-            "replaying node {} of cluster {cluster} {begins} to entry {}; {} is the last known to be committed",
+            "replaying node {} of cluster {cluster} {begins} to entry {}; the last entry known to be committed \
+                 is {}",
             archive.node(),
             output::grouped(last.0),
             output::grouped(archive.committed().0)
@@ -141,7 +142,7 @@ impl Show {
             }));
         }
         output::progress(format!(
-            "warning: an upgrade to it in entry {} would be refused ({code}): {reason}",
+            "warning: an upgrade to this version at entry {} would be rejected ({code}): {reason}",
             output::grouped(planned.0)
         ));
         Ok(())
@@ -215,10 +216,11 @@ impl Show {
         }
         let repeated = match tally.repeated {
             0 => String::new(),
-            repeated => format!(", {} sent again", output::grouped(repeated)),
+            repeated => format!(", {} retried", output::grouped(repeated)),
         };
         output::line(format!(
-            "replayed {} entries with {} commands ({} refused, {} failed{repeated}) in {seconds:.2} s: {} commands a second",
+            "replayed {} entries with {} commands ({} refused, {} failed{repeated}) in {seconds:.2} s: {} \
+                 commands per second",
             output::grouped(tally.entries),
             output::grouped(tally.commands),
             output::grouped(tally.refused),
@@ -234,17 +236,17 @@ impl Show {
         }) = &tally.first_failed
         {
             output::line(format!(
-                "the first that failed: entry {}, command {place}, {command} of {application}: {}: {}",
+                "first failure: entry {}, command {place}, {command} of {application}: {}: {}",
                 output::grouped(index.0),
                 failure.code().name(),
                 failure
             ))?;
         }
         let proven = match (tally.equal, tally.unequal_count) {
-            (0, 0) => "nothing here says what production's digest was between these entries".to_owned(),
-            (equal, 0) => format!("digests of production that lie here: {equal}, all equal"),
+            (0, 0) => "no production digests are available for this range of entries".to_owned(),
+            (equal, 0) => format!("production digests checked: {equal}, all equal"),
             (equal, unequal) => format!(
-                "digests of production that lie here: {}, {unequal} of them NOT EQUAL",
+                "production digests checked: {}, {unequal} of them NOT EQUAL",
                 equal + unequal
             ),
         };
@@ -255,7 +257,7 @@ impl Show {
         ))?;
         match not_reached {
             Some(said) => output::line(format!(
-                "the node said its digest as of entry {}, which was not reached",
+                "the node reported a digest at entry {}, which the replay did not reach",
                 output::grouped(said.0)
             )),
             None => Ok(()),

@@ -53,7 +53,7 @@ impl Staging {
 
 fn refused(data: &Path, why: &str) -> Stopped {
     let what = format!("cannot restore: {} {why}", data.display());
-    Stopped::failed(what, "Name a new or empty directory with --data.")
+    Stopped::failed(what, "Specify a new or empty directory with --data.")
 }
 
 impl Drop for Staging {

@@ -75,7 +75,7 @@ async fn take(environment: &Environment, node: &dyn Cluster, to: &Path) -> anyho
     let snapshot = loop {
         match node.snapshot().await {
             Err(ReadError::Unconfirmed(_)) if environment.clock.now() < deadline => environment.sleep(ASK_AGAIN).await,
-            made => break made.context("the copy of the node gives no snapshot")?,
+            made => break made.context("cannot take a snapshot of the node's copy")?,
         }
     };
     for file in &snapshot.files {

@@ -27,7 +27,7 @@ impl FromStr for Attached {
         let (field, file) = text
             .split_once('=')
             .filter(|(field, file)| !field.is_empty() && !file.is_empty())
-            .ok_or_else(|| format!("{text:?} is no FIELD=FILE, such as photo=ada.jpg"))?;
+            .ok_or_else(|| format!("{text:?} is not of the form FIELD=FILE, such as photo=ada.jpg"))?;
         let file = PathBuf::from_str(file).map_err(|error: Infallible| error.to_string())?;
         Ok(Attached {
             field: field.to_owned(),
@@ -45,13 +45,13 @@ pub(super) async fn attach(
 ) -> anyhow::Result<String> {
     let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(payload).map_err(|error| {
         let what =
-            format!("the payload is no JSON object, into which a reference could be put: {error}; nothing was done");
+            format!("cannot add a blob reference, because the payload is not a JSON object: {error}; nothing was done");
         Stopped::failed(what, "")
     })?;
     for (place, Attached { field, .. }) in attached.iter().enumerate() {
         if fields.contains_key(field) || attached[..place].iter().any(|other| other.field == *field) {
             let what = format!(
-                "the payload has a field {field:?} already, and one reference goes into each; nothing was done"
+                "the payload already has a field {field:?}, and each blob needs its own field; nothing was done"
             );
             return Err(Stopped::usage(what, "").into());
         }

@@ -76,7 +76,7 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
         reading = begin(arguments, path, selection.clone(), environment).fuse() => reading?,
     };
     if !arguments.cluster.json && reading.taken_for != "NDJSON" {
-        output::progress(format!("{} is read as {}", shown(path), reading.taken_for));
+        output::progress(format!("reading {} as {}", shown(path), reading.taken_for));
     }
     let mut run = Run {
         arguments,
@@ -106,11 +106,7 @@ async fn begin(
     };
     let reading = reading::begin(file, expected, selection, environment).await;
     reading.map_err(|unreadable| {
-        let what = format!(
-            "{} cannot be read, and nothing was sent: {}",
-            shown(path),
-            unreadable.what
-        );
+        let what = format!("cannot read {}, and nothing was sent: {}", shown(path), unreadable.what);
         Stopped::failed(what, unreadable.remedy).coded("unreadable").into()
     })
 }
@@ -212,7 +208,8 @@ impl Run<'_> {
         self.stop(End::Interrupted);
         if in_flight > 0 && !self.arguments.cluster.json {
             output::progress(format!(
-                "waiting for the answers to {in_flight} commands; interrupt again to leave them open"
+                "waiting for the replies to {in_flight} commands; interrupt again to exit without knowing their \
+                     outcomes"
             ));
         }
     }
@@ -224,7 +221,7 @@ impl Run<'_> {
 
     fn noted(&mut self, noted: std::io::Result<()>) {
         if let Err(error) = noted {
-            let what = format!("the file of rejects cannot be written: {error}");
+            let what = format!("cannot write the rejects file: {error}");
             self.stop(End::Failed(Stopped::failed(what, "")));
         }
     }
@@ -299,7 +296,7 @@ impl Run<'_> {
         let stopped = match self.end {
             Some(End::Interrupted) if rest.is_some() => Stopped::failed("interrupted", go_on).coded("interrupted"),
             Some(End::Unreadable(unreadable)) => {
-                let what = format!("{} cannot be read any further: {}", shown(path), unreadable.what);
+                let what = format!("cannot read the rest of {}: {}", shown(path), unreadable.what);
                 Stopped::failed(what, both(unreadable.remedy, go_on)).coded("unreadable")
             }
             Some(End::Lost(stopped)) => {
@@ -308,7 +305,7 @@ impl Run<'_> {
                     true => (Exit::OutcomeUnknown, go_on),
                     false => (Exit::Unreachable, both(stopped.remedy, go_on)),
                 };
-                Stopped::new(exit, format!("no node answers: {}", stopped.what), remedy)
+                Stopped::new(exit, format!("no node responded: {}", stopped.what), remedy)
             }
             Some(End::Failed(stopped)) => Stopped {
                 remedy: both(stopped.remedy, go_on),
@@ -317,7 +314,7 @@ impl Run<'_> {
             Some(End::Interrupted) | None if summary.unknown > 0 => {
                 let what = format!("the outcome of {} commands is unknown", summary.unknown);
                 let remedy =
-                    format!("Look which of the lines named took effect, and send the others with --lines. {go_on}");
+                    format!("Check which of the listed lines were applied, and send the others with --lines. {go_on}");
                 Stopped::new(Exit::OutcomeUnknown, what, remedy.trim_end())
             }
             Some(End::Interrupted) | None if summary.refused + summary.failed > 0 => {
@@ -339,10 +336,10 @@ fn both(remedy: String, go_on: String) -> String {
 fn how_to_go_on(rest: &Rest) -> String {
     let flags = rest.flags();
     match rest.session {
-        None => format!("To go on, repeat the command with {flags}"),
+        None => format!("To resume, repeat the command with {flags}"),
         Some(_) => format!(
-            "Some of what was sent may have been applied. Within {SESSION_MINUTES} minutes, repeat the command with {flags}: no line \
-             is left out, and none applied twice"
+            "Some of the commands that were sent may have been applied. Within {SESSION_MINUTES} minutes, repeat \
+                 the command with {flags}: no line will be skipped or applied twice"
         ),
     }
 }

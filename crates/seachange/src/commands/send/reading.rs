@@ -100,7 +100,7 @@ pub(super) async fn begin(
     });
     let taken_for = was_opened.await.unwrap_or_else(|_| {
         Err(Unreadable {
-            what: "the thread that reads it has ended".into(),
+            what: "the reader thread exited unexpectedly".into(),
             remedy: String::new(),
         })
     })?;

@@ -113,7 +113,7 @@ impl Report {
     /// Records a line that may have been applied, but whose outcome can no longer be determined.
     pub(super) fn unknowable(&mut self, line: u64, payload: &Bytes) -> std::io::Result<()> {
         self.summary.unknown += 1;
-        let detail = "its session has expired: it cannot be learnt any more whether it was applied";
+        let detail = "the session has expired, so it is no longer possible to tell whether the command was applied";
         self.name(line, "outcome_unknown", detail.to_owned(), Some(payload))
     }
 
@@ -154,9 +154,9 @@ impl Report {
         if others > 0 && !json {
             let all = match self.rejects {
                 Some(_) => "",
-                None => ": --rejects FILE keeps them all",
+                None => ": use --rejects FILE to record them all",
             };
-            output::progress(format!("and {} lines more{all}", output::grouped(others)));
+            output::progress(format!("and {} more lines{all}", output::grouped(others)));
         }
         if let Some((rejects, path)) = &mut self.rejects {
             rejects.flush()?;
@@ -173,7 +173,7 @@ impl Summary {
     pub(super) fn progress(&self, elapsed: Duration) -> String {
         let done = self.applied + self.refused;
         format!(
-            "{} done, {} a second",
+            "{} done, {} per second",
             output::grouped(done),
             output::grouped(rate(done, elapsed))
         )
@@ -189,7 +189,7 @@ impl Summary {
         let counts = counts.iter().filter(|(name, count)| *count > 0 || *name == "applied");
         let counts = counts.map(|(name, count)| format!("{} {name}", output::grouped(*count)));
         let mut text = format!(
-            "{} sent: {} in {:.1} s, {} a second",
+            "{} sent: {} in {:.1} s, {} per second",
             output::grouped(self.sent),
             counts.collect::<Vec<_>>().join(", "),
             elapsed.as_secs_f64(),
@@ -197,7 +197,7 @@ impl Summary {
         );
         if self.retried > 0 {
             let retried = output::grouped(self.retried);
-            text.push_str(&format!("; the client repeated {retried} attempts by itself"));
+            text.push_str(&format!("; {retried} automatic retries"));
         }
         text
     }

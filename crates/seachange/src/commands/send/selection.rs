@@ -110,7 +110,7 @@ impl FromStr for Selection {
         let ranges: Option<Vec<_>> = text.split(',').map(range).collect();
         match ranges {
             Some(ranges) => Ok(Selection::joined(ranges, 0)),
-            None => Err("give lines and ranges of them, from 1, as in 3-5,7,9-".to_owned()),
+            None => Err("expected line numbers and ranges, counted from 1, such as 3-5,7,9-".to_owned()),
         }
     }
 }

@@ -18,10 +18,10 @@ pub(super) async fn send(arguments: &Arguments, environment: &Environment) -> an
     let (reply, trace) = sent.await.map_err(explain)?;
     let trace = trace.ok_or_else(|| {
         let what = format!(
-            "the command was applied in entry {}, but its node gave no trace",
+            "the command was applied in entry {}, but the node returned no trace",
             reply.index
         );
-        Stopped::failed(what, "Run the same version of seachange there and here.")
+        Stopped::failed(what, "Use the same version of seachange on the client and the node.")
     })?;
     show(arguments, &reply, &trace)?;
     match reply.outcome {
@@ -43,7 +43,7 @@ fn show(arguments: &Arguments, reply: &CommandReply, trace: &Trace) -> anyhow::R
 /// Formats one line per stage, with a bar that shows when the stage ran.
 fn chart(trace: &Trace) -> String {
     let index = trace.index.map_or(String::new(), |index| format!(", entry {index}"));
-    let repeated = if trace.repeated { ", answered from memory" } else { "" };
+    let repeated = if trace.repeated { ", cached reply" } else { "" };
     let head = format!(
         "{} at node {}{index}{repeated}, trace {}",
         milliseconds(trace.total_us),

@@ -80,8 +80,8 @@ fn members(view: &View) -> String {
 /// Describes how many more voters can fail without losing the quorum.
 fn tolerance(view: &View) -> String {
     match view.may_fail {
-        None => "Fewer than a majority of the voters can be reached: commands wait.".to_owned(),
-        Some(0) => "No voter may fail: commands would wait until it is back.".to_owned(),
+        None => "No quorum of voters is reachable: commands are blocked.".to_owned(),
+        Some(0) => "No voter may fail: the cluster would lose its quorum.".to_owned(),
         Some(1) => "One more voter may fail.".to_owned(),
         Some(more) => format!("{more} more voters may fail."),
     }
@@ -106,7 +106,7 @@ fn short(digest: &str) -> &str {
 }
 
 fn applications(applications: &[ApplicationView]) -> String {
-    let mut rows = vec![["application", "version", "way back"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["application", "version", "rollback"].map(str::to_owned).to_vec()];
     rows.extend(applications.iter().map(|app| {
         let back = app
             .reversible
@@ -134,7 +134,7 @@ fn roll(roll: &RollView) -> String {
         names => names.join(", "),
     };
     format!(
-        "Restarted one after the other since {} (seachange roll): {}; left: {}",
+        "Rolling restart in progress since {} (seachange roll). Restarted: {}; remaining: {}",
         humantime::format_rfc3339_seconds(since),
         names(&roll.done),
         names(&roll.left)
@@ -151,7 +151,7 @@ fn clients(view: &View) -> Option<String> {
 
 fn faults(view: &View) -> String {
     let heading = format!(
-        "Until the cluster's level is raised, level {} keeps these faults:",
+        "Level {} has these known faults, which remain until the cluster's level is raised:",
         view.level
     );
     let faults = view.level_faults.iter().map(|fault| format!("- {fault}"));
@@ -160,9 +160,9 @@ fn faults(view: &View) -> String {
 
 fn verdict(view: &View) -> String {
     if view.ok {
-        return paint("All is well.", Mark::Good);
+        return paint("The cluster is healthy.", Mark::Good);
     }
-    let text = format!("Not all is well: {}.", view.wrongs.join("; "));
+    let text = format!("The cluster is unhealthy: {}.", view.wrongs.join("; "));
     paint(&text, Mark::Bad)
 }
 

@@ -290,8 +290,9 @@ impl View {
         let mut wrongs = Vec::new();
         if self.leader.is_none() {
             wrongs.push(
-                "no leader that a majority follows is known: commands wait until a majority of the voters is up and reach each \
-                 other; if most of them are gone for good, `seachange recover` goes on from a survivor"
+                "no leader with a quorum is known: commands are blocked until a majority of the voters are \
+                     running and can reach each other; if most voters are permanently lost, use `seachange recover` \
+                     to continue from a survivor"
                     .to_owned(),
             );
         }
@@ -302,20 +303,20 @@ impl View {
         );
         if self.elections > ELECTIONS_MAX {
             wrongs.push(format!(
-                "{} elections in the last ten minutes: the nodes reach each other slowly or not at all times, or their machines \
-                 stall; `seachange doctor` shows which",
+                "{} elections in the last ten minutes: the network between the nodes is slow or unreliable, or \
+                     their machines stall; run `seachange doctor` to find the cause",
                 self.elections
             ));
         }
         wrongs.extend(self.differing());
         wrongs.extend(self.troubles.iter().cloned());
         for change in &self.changes {
-            wrongs.extend(
-                change
-                    .blockers
-                    .iter()
-                    .map(|blocker| format!("change {} of {} waits: {}", change.id, change.application, blocker.what)),
-            );
+            wrongs.extend(change.blockers.iter().map(|blocker| {
+                format!(
+                    "change {} of {} is blocked: {}",
+                    change.id, change.application, blocker.what
+                )
+            }));
         }
         wrongs
     }
@@ -332,7 +333,7 @@ impl View {
             Some((one, answered[at + 1..].iter().find(differs)?))
         })?;
         Some(format!(
-            "nodes {} and {} have applied index {} and differ in their digests: one of them has other rows",
+            "nodes {} and {} have different digests at index {}: their data has diverged",
             one.name,
             other.name,
             grouped(*applied)
@@ -390,7 +391,7 @@ async fn ask(member: &Member, first: &Status, environment: &Environment) -> Resu
     if member.node == first.node {
         return Ok(first.clone());
     }
-    Err("it has not told its address yet: ask again in a moment".to_owned())
+    Err("it has not advertised its address yet: try again shortly".to_owned())
 }
 
 fn leader_answers(first: &Status, answers: &[Result<Status, String>]) -> bool {
@@ -405,7 +406,7 @@ impl MemberView {
             Ok(other) => (
                 None,
                 Some(format!(
-                    "node {} of cluster {} answers there",
+                    "its address is used by node {} of cluster {}",
                     other.name, other.cluster
                 )),
             ),
@@ -455,12 +456,12 @@ impl MemberView {
             (None, None, _) => None,
         };
         let refuses = self.refuses.as_ref().map(|why| match leader == Some(self.node) {
-            true => format!("the leader {name} takes no commands: {why}"),
-            false => format!("node {name} would take no commands if it led: {why}"),
+            true => format!("the leader {name} is rejecting commands: {why}"),
+            false => format!("node {name} would reject commands if it became the leader: {why}"),
         });
         let clock = self.clock_off_ms.filter(|off| *off > CLOCK_OFF_MS_MAX).map(|off| {
             let off = doctor::time(off as f64 / 1000.0);
-            format!("the clock of node {name} is {off} from what most voters' clocks show: set it")
+            format!("the clock of node {name} differs from most voters' clocks by {off}: synchronize it")
         });
         serves.into_iter().chain(refuses).chain(clock).collect()
     }
@@ -621,7 +622,7 @@ pub(super) mod tests {
     fn leader_without_quorum_is_not_shown() {
         let alone = [Ok(status(1)), Err("refused".to_owned()), Err("refused".to_owned())];
         let view = View::of(&status(1), &alone, Vec::new(), Vec::new());
-        assert_eq!(view.leader, Some(1), "so it says itself");
+        assert_eq!(view.leader, Some(1), "the node reports itself as the leader");
         let view = view.confirmed_by(&[health(Some("no leader confirmed"), Some(false)), None, None]);
         assert_eq!((view.leader, view.ok), (None, false));
         assert_eq!(view.wrongs.len(), 3, "{:?}", view.wrongs);

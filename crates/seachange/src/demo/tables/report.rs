@@ -71,8 +71,8 @@ impl Report {
     #[must_use]
     pub fn wrongs(&self) -> Vec<String> {
         let counts = [
-            (self.lost, "resources miss what was acknowledged"),
-            (self.doubled, "resources were set more often than asked for"),
+            (self.lost, "resources lack an acknowledged write"),
+            (self.doubled, "resources were written more often than requested"),
             (self.invented, "rows belong to no resource"),
             (self.failed, "requests failed"),
         ];
@@ -81,7 +81,7 @@ impl Report {
             .map(|(count, what)| format!("{} {what}", grouped(*count)))
             .collect();
         if !self.digests_equal {
-            wrongs.push("the nodes differ".into());
+            wrongs.push("the nodes' digests differ".into());
         }
         wrongs
     }
@@ -91,7 +91,7 @@ impl Report {
     pub fn table(&self) -> String {
         let verdict = match self.wrongs().as_slice() {
             [] => "Nothing lost, nothing applied twice, no request failed.".to_owned(),
-            wrongs => format!("NOT WELL: {}.", wrongs.join("; ")),
+            wrongs => format!("FAILED: {}.", wrongs.join("; ")),
         };
         format!("{}\n\n{}\n\n{verdict}", self.facts(), self.what_happened())
     }
@@ -102,7 +102,7 @@ impl Report {
             let (rows, per_second) = (grouped(moved.rows), grouped(moved.per_second));
             fact(
                 "rows moved",
-                format!("{rows} in {:.1} s, {per_second} a second", moved.seconds),
+                format!("{rows} in {:.1} s, {per_second} per second", moved.seconds),
             )
         });
         let mut facts = vec![
@@ -121,10 +121,10 @@ impl Report {
         let head = [
             "",
             "seconds",
-            "acknowledged a second",
-            "longest time without one",
+            "acknowledged per second",
+            "longest gap",
             "failed",
-            "repeated",
+            "retried",
         ];
         let phases = self.phases.iter().map(|phase| {
             vec![

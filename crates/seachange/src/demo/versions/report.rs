@@ -166,26 +166,26 @@ impl Report {
     #[must_use]
     pub fn wrongs(&self) -> Vec<String> {
         let counts = [
-            (self.lost, "acknowledged commands are lost"),
+            (self.lost, "acknowledged commands were lost"),
             (self.doubled, "commands were applied twice"),
-            (
-                self.invented,
-                "transfers stand in the stream that were not sent like this",
-            ),
+            (self.invented, "transfers in the stream do not match what was sent"),
             (self.wrong_fee, "transfers were applied by the wrong version"),
-            (self.wrong_balances, "balances are not what the events make of them"),
-            (self.rehearsal.differed, "commands came out otherwise in the rehearsal"),
+            (self.wrong_balances, "balances do not match the events"),
+            (
+                self.rehearsal.differed,
+                "commands had unexpected results in the rehearsal",
+            ),
             (self.rehearsal.failed, "requests failed in the rehearsal"),
-            (self.rehearsal.retried, "attempts were repeated in the rehearsal"),
+            (self.rehearsal.retried, "requests were retried in the rehearsal"),
             (self.switch.failed, "requests failed at the switch"),
-            (self.switch.retried, "attempts were repeated at the switch"),
+            (self.switch.retried, "requests were retried at the switch"),
             (self.conversion.failed, "requests failed while rows were converted"),
             (
                 self.conversion.retried,
-                "attempts were repeated while rows were converted",
+                "requests were retried while rows were converted",
             ),
             (self.revert.failed, "requests failed at the revert"),
-            (self.revert.retried, "attempts were repeated at the revert"),
+            (self.revert.retried, "requests were retried at the revert"),
         ];
         let mut wrongs: Vec<String> = counts
             .iter()
@@ -196,7 +196,7 @@ impl Report {
             wrongs.push("the sum of all balances has changed".into());
         }
         if !self.digests_equal {
-            wrongs.push("the nodes differ".into());
+            wrongs.push("the nodes' digests differ".into());
         }
         wrongs
     }
@@ -209,7 +209,7 @@ impl Report {
                 "Nothing lost, nothing applied twice, no request noticed the rehearsal, the switch or the broken version."
                     .to_owned()
             }
-            wrongs => format!("NOT WELL: {}.", wrongs.join("; ")),
+            wrongs => format!("FAILED: {}.", wrongs.join("; ")),
         };
         format!("{}\n\n{}\n\n{verdict}", self.facts(), self.moments())
     }
@@ -228,23 +228,28 @@ impl Report {
         columns(&[
             vec![
                 "commands acknowledged".into(),
-                format!("{} ({} a second)", grouped(self.acknowledged), grouped(self.per_second)),
+                format!(
+                    "{} ({} per second)",
+                    grouped(self.acknowledged),
+                    grouped(self.per_second)
+                ),
             ],
             vec!["lost".into(), grouped(self.lost)],
             vec!["applied twice".into(), grouped(self.doubled)],
             vec![
                 "rehearsal".into(),
                 format!(
-                    "ledger 2 tried on {} commands before it answered any: {} as expected, {} otherwise",
+                    "ledger 2 was rehearsed on {} commands before the switch: {} expected differences, {} \
+                         unexpected",
                     grouped(self.rehearsal.commands),
                     grouped(self.rehearsal.expected),
                     grouped(self.rehearsal.differed),
                 ),
             ],
             vec![
-                "acknowledged meanwhile".into(),
+                "acknowledged during the rehearsal".into(),
                 format!(
-                    "{} a second; {} before",
+                    "{} per second; {} before",
                     grouped(self.rehearsal.per_second),
                     grouped(self.rehearsal.per_second_before),
                 ),
@@ -252,21 +257,21 @@ impl Report {
             vec![
                 "version switch".into(),
                 format!(
-                    "at index {}: ledger 1 up to it, ledger 2 from the next entry on",
+                    "at index {}: ledger 1 up to that entry, ledger 2 after it",
                     grouped(self.switch.index)
                 ),
             ],
             vec![
                 "rows converted".into(),
                 format!(
-                    "{} accounts that nobody had written since",
+                    "{} accounts that had not been written since the switch",
                     grouped(self.conversion.rows)
                 ),
             ],
             vec![
                 "broken version".into(),
                 format!(
-                    "ledger 3 trapped on command {} of entry {}: ledger 2 answered it, and all after it",
+                    "ledger 3 trapped on command {} of entry {}: ledger 2 handled that command and all later ones",
                     self.revert.command,
                     grouped(self.revert.index)
                 ),
@@ -314,7 +319,7 @@ impl Report {
                 grouped(self.revert.failed),
             ],
             vec![
-                "attempts that a client repeated by itself".into(),
+                "automatic retries".into(),
                 grouped(self.retried.saturating_sub(self.retried_at_events())),
                 grouped(self.rehearsal.retried),
                 grouped(self.switch.retried),

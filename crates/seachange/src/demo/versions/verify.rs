@@ -50,12 +50,12 @@ async fn events(admin: &Admin) -> anyhow::Result<Vec<Transferred>> {
     while let Some(event) = reader.next().await.map_err(explain)? {
         anyhow::ensure!(
             event.offset == events.len() as u64,
-            "the stream is not dense: after {} events comes offset {}",
+            "the stream has a gap: {} events are followed by offset {}",
             events.len(),
             event.offset
         );
         let parsed = serde_json::from_slice(&event.value);
-        events.push(parsed.with_context(|| format!("event {} is no transfer", event.offset))?);
+        events.push(parsed.with_context(|| format!("event {} is not a valid transfer", event.offset))?);
     }
     Ok(events)
 }
@@ -65,7 +65,7 @@ async fn accounts(admin: &Admin) -> anyhow::Result<BTreeMap<String, Account>> {
     let take = |row: &Row| {
         let id = String::from_utf8_lossy(&row.key).into_owned();
         let account = serde_json::from_slice(&row.document);
-        accounts.insert(id.clone(), account.with_context(|| format!("account {id} is none"))?);
+        accounts.insert(id.clone(), account.with_context(|| format!("account {id} is invalid"))?);
         anyhow::Ok(())
     };
     each_row(admin, ("ledger", "accounts"), take).await?;

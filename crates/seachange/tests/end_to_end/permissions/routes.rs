@@ -46,7 +46,7 @@ impl Case {
         let status = words.pop_if(|word| word.parse::<u16>().is_ok());
         assert!(
             status.is_none() || !reason.is_empty(),
-            "say why this cannot succeed: {line}"
+            "give the reason why this request cannot succeed: {line}"
         );
         let roles = BUILT_IN.into_iter().chain(CUSTOM_ROLES.map(|(name, _)| name));
         let permitted = words.into_iter().flat_map(|word| match word {

@@ -311,7 +311,7 @@ impl State {
 
     fn check_sync(&self) -> io::Result<()> {
         if self.faults.contains(&DiskFault::SyncFails) {
-            return Err(io::Error::other("the disk did not take what was synced"));
+            return Err(io::Error::other("simulated sync failure"));
         }
         Ok(())
     }

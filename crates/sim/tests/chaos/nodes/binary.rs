@@ -11,8 +11,8 @@ pub fn build() -> anyhow::Result<PathBuf> {
     let profile = here
         .ancestors()
         .nth(2)
-        .context("the test does not lie in a target directory")?;
-    let target = profile.parent().context("a profile lies in a target directory")?;
+        .context("the test executable is not in a target directory")?;
+    let target = profile.parent().context("the profile directory has no parent")?;
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         // Build a test that needs the binary, exactly as `cargo test --workspace` does. Building the package alone
@@ -32,7 +32,7 @@ pub fn build() -> anyhow::Result<PathBuf> {
         cargo.arg("--release");
     }
     let status = cargo.status().context("cannot run cargo")?;
-    ensure!(status.success(), "the binary cannot be built ({status})");
+    ensure!(status.success(), "cannot build the binary ({status})");
     Ok(profile.join("seachange"))
 }
 

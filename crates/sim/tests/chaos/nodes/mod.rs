@@ -108,7 +108,7 @@ impl Nodes {
             Some(address) => admin_at(&[address.to_owned()], &self.environment)?
                 .at(address)
                 .map_err(Into::into),
-            None => bail!("node {} does not serve", self.nodes[number].name),
+            None => bail!("node {} is not serving", self.nodes[number].name),
         }
     }
 
@@ -133,7 +133,7 @@ impl Nodes {
             }
             if self.environment.clock.now() > deadline {
                 bail!(
-                    "the nodes did not become a cluster within {FORM_MAX:?}: {statuses:?}{}",
+                    "the nodes did not form a cluster within {FORM_MAX:?}: {statuses:?}{}",
                     self.log_ends()
                 );
             }

@@ -89,7 +89,7 @@ impl Node {
 
     /// Starts the process. Call [`Node::ready`] to wait until it serves.
     pub fn spawn(&mut self) -> anyhow::Result<()> {
-        ensure!(self.process.is_none(), "node {} runs already", self.name);
+        ensure!(self.process.is_none(), "node {} is already running", self.name);
         let mut child = self.command()?.spawn().context("cannot start a node")?;
         let (say, heard) = oneshot::channel();
         if let Some(stdout) = child.stdout.take() {
@@ -115,17 +115,17 @@ impl Node {
             bail!("node {} was not started", self.name);
         };
         let line = match environment::timeout(&self.environment, START_MAX, heard).await {
-            Ok(line) => line.context("its output was not read")??,
+            Ok(line) => line.context("cannot read the node's output")??,
             Err(environment::TimedOut) => {
                 bail!(
-                    "node {} did not serve within {START_MAX:?}{}",
+                    "node {} did not start serving within {START_MAX:?}{}",
                     self.name,
                     self.log_end()
                 )
             }
         };
         let ready: Ready = serde_json::from_str(&line)
-            .with_context(|| format!("node {} ended before it served{}", self.name, self.log_end()))?;
+            .with_context(|| format!("node {} exited before it started serving{}", self.name, self.log_end()))?;
         self.peer.lead_to(Some(ready.peer));
         self.http.lead_to(Some(ready.http.clone()));
         if let Some(process) = &mut self.process {
@@ -196,7 +196,7 @@ impl Node {
         let log = self.log();
         let begin = log.len().saturating_sub(LOG_END_BYTES);
         let begin = (begin..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
-        format!("\n  node {} logged at last:\n{}", self.name, log[begin..].trim_end())
+        format!("\n  last log lines of node {}:\n{}", self.name, log[begin..].trim_end())
     }
 
     fn forget(&mut self) -> Option<Process> {
@@ -219,7 +219,7 @@ impl Node {
     pub async fn terminate(&mut self) -> anyhow::Result<()> {
         self.check_running()?;
         let Some(process) = &mut self.process else {
-            bail!("node {} does not run", self.name);
+            bail!("node {} is not running", self.name);
         };
         signal(process.child.id(), Signal::TERM)?;
         let deadline = self.environment.clock.now() + STOP_MAX;
@@ -229,7 +229,7 @@ impl Node {
             }
             if self.environment.clock.now() > deadline {
                 bail!(
-                    "node {} did not end within {STOP_MAX:?} of SIGTERM{}",
+                    "node {} did not exit within {STOP_MAX:?} of SIGTERM{}",
                     self.name,
                     self.log_end()
                 );
@@ -239,7 +239,7 @@ impl Node {
         self.forget();
         ensure!(
             status.success(),
-            "node {} ended with {status} after SIGTERM{}",
+            "node {} exited with {status} after SIGTERM{}",
             self.name,
             self.log_end()
         );
@@ -265,7 +265,7 @@ impl Node {
         if let Some(process) = &mut self.process
             && let Some(status) = process.child.try_wait()?
         {
-            bail!("node {} ended by itself: {status}{}", self.name, self.log_end());
+            bail!("node {} exited unexpectedly: {status}{}", self.name, self.log_end());
         }
         Ok(())
     }

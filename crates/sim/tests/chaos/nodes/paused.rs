@@ -37,7 +37,7 @@ impl Drop for Paused {
 /// Sends a signal to a child process. The child must not have been reaped yet, so that its id cannot have been reused.
 pub fn signal(process: u32, signal: Signal) -> anyhow::Result<()> {
     let id = i32::try_from(process).ok().and_then(Pid::from_raw);
-    ensure!(id.is_some(), "{process} is no process id");
+    ensure!(id.is_some(), "{process} is not a valid process id");
     if let Some(id) = id {
         kill_process(id, signal)?;
     }

@@ -15,11 +15,11 @@ pub fn check(sent: &[Transfer], shown: &[Shown]) -> anyhow::Result<()> {
     for (number, other) in shown.iter().enumerate() {
         ensure!(
             *other == shown[0],
-            "node {number} shows other transfers or balances than node 0"
+            "node {number} shows different transfers or balances from node 0"
         );
     }
     let Some(Shown { transfers, balances }) = shown.first() else {
-        bail!("no node was looked at");
+        bail!("no node state was read");
     };
     let by_id = exactly_once(sent, transfers)?;
     in_an_order_that_time_allows(transfers, &by_id)?;
@@ -31,7 +31,10 @@ pub fn check(sent: &[Transfer], shown: &[Shown]) -> anyhow::Result<()> {
     );
     let sum: i64 = balances.values().sum();
     let opened = OPENED_WITH * i64::try_from(ACCOUNTS)?;
-    ensure!(sum == opened, "the balances sum up to {sum}; {opened} were opened");
+    ensure!(
+        sum == opened,
+        "the balances sum to {sum}, but the initial total was {opened}"
+    );
     Ok(())
 }
 
@@ -41,12 +44,12 @@ type ById<'a> = BTreeMap<&'a str, &'a Transfer>;
 /// others never.
 fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<ById<'a>> {
     let by_id: ById<'a> = sent.iter().map(|transfer| (transfer.id.as_str(), transfer)).collect();
-    ensure!(by_id.len() == sent.len(), "two transfers were sent with one id");
+    ensure!(by_id.len() == sent.len(), "two transfers were sent with the same id");
     let mut seen = BTreeMap::new();
     for (place, event) in events.iter().enumerate() {
         ensure!(
             event.offset == u64::try_from(place)?,
-            "offset {} stands at {place}",
+            "the event with offset {} is at position {place}",
             event.offset
         );
         if let Some(first) = seen.insert(event.id.as_str(), event.offset) {
@@ -58,14 +61,14 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
         }
         let transfer = by_id
             .get(event.id.as_str())
-            .with_context(|| format!("nobody sent the transfer of {event:?}"))?;
+            .with_context(|| format!("no client sent the transfer of {event:?}"))?;
         let sent = (&transfer.from, &transfer.to, transfer.amount);
         ensure!(
             sent == (&event.from, &event.to, event.amount),
             "{transfer:?} was applied as {event:?}"
         );
         if let Outcome::NothingDone(why) = &transfer.outcome {
-            bail!("{transfer:?} was applied although its client was told that nothing was done: {why}");
+            bail!("{transfer:?} was applied although its reply reported that nothing was done: {why}");
         }
     }
     for transfer in sent {
@@ -86,7 +89,7 @@ fn in_an_order_that_time_allows(events: &[Event], by_id: &ById<'_>) -> anyhow::R
         if let Some(before) = latest {
             ensure!(
                 !answered || before.called <= transfer.returned,
-                "{before:?} stands before {transfer:?}, which had been answered when it was sent"
+                "{before:?} precedes {transfer:?}, which had been answered before the former was sent"
             );
         }
         if latest.is_none_or(|latest| latest.called < transfer.called) {

@@ -190,7 +190,7 @@ async fn acknowledged_records_survive_crash_during_rollover() {
         assert_eq!(all(&again).len(), 400);
         again.shutdown().await;
     }
-    assert!(torn > 20, "the torn header was met {torn} times");
+    assert!(torn > 20, "only {torn} runs had a torn header");
 }
 
 #[tokio::test]

@@ -106,7 +106,7 @@ proptest! {
             let opened = Log::open(&disk.environment(), Path::new(DIRECTORY), IDENTITY, OPTIONS);
             let Ok(Opened { log, .. }) = opened else { return Ok(()) };
             let found = all(&log);
-            prop_assert!(records(1..=250, 1).starts_with(&found), "other records after {path:?} was changed");
+            prop_assert!(records(1..=250, 1).starts_with(&found), "the log returned different records after {path:?} was changed");
             // The recovered log accepts new appends.
             let next = log.last().map_or(1, |(index, _)| index.0 + 1);
             append(&log, records(next..=next + 2, 9)).await.unwrap();
@@ -118,7 +118,7 @@ proptest! {
     #[test]
     fn frame_decoding_is_robust(bytes in hostile(frames()), salt in prop::sample::select(&[5_u32, 6][..])) {
         let (decoded, peak) = peak_bytes(|| record::Frame::decode(&bytes, salt, 128));
-        prop_assert_eq!(peak, 0, "a frame is read in place");
+        prop_assert_eq!(peak, 0, "decoding a frame must not allocate");
         if let record::Decoded::Frame(frame) = decoded {
             let payload = &bytes[record::HEADER_BYTES..record::HEADER_BYTES + frame.payload_bytes as usize];
             let mut again = Vec::new();

@@ -42,7 +42,7 @@ impl KnownFiles {
             if self.0.get(&path).is_some_and(has_changed) {
                 return Err(Error::Damaged {
                     directory: directory.to_owned(),
-                    detail: format!("{} has changed, and such a file never does", path.display()),
+                    detail: format!("the immutable file {} has changed", path.display()),
                 });
             }
             now.insert(path, (bytes, sum));

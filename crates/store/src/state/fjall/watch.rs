@@ -64,7 +64,7 @@ fn next(range: &mut fjall::Iter, reverse: bool) -> Option<fjall::Guard> {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the simulator has another backend, and what is seen here changes no answer"
+    reason = "the simulator has another backend, and the timing affects no result"
 )]
 fn timed(range: &mut fjall::Iter, reverse: bool) -> (Duration, Option<fjall::Guard>) {
     let begun = Instant::now();

@@ -159,7 +159,7 @@ fn queue_scan_cost_is_independent_of_deletions() {
         }
     }
     let passed = marks.passed.load(Relaxed);
-    assert!(passed < u64::from(2 * TURNS), "{passed} marks for {TURNS} scans");
+    assert!(passed < u64::from(2 * TURNS), "{passed} tombstones for {TURNS} scans");
 }
 
 /// Gaps also work in the middle of a table, and in reverse scans.

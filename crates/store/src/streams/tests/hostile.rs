@@ -47,7 +47,7 @@ proptest! {
             let Ok(Some(page)) = reader.read(STREAM, from, 2000) else { break };
             let Some(last) = page.events.last() else { break };
             let range = page.events[0].offset.0 as usize..=last.offset.0 as usize;
-            prop_assert_eq!(Some(&page.events[..]), expected.get(range), "other events after {:?} was changed", &path);
+            prop_assert_eq!(Some(&page.events[..]), expected.get(range), "wrong events after {:?} was modified", &path);
             from = Offset(last.offset.0 + 1);
         }
         // The recovered stream accepts new events.

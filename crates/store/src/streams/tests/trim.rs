@@ -170,7 +170,7 @@ async fn listing_postpones_segment_deletion() {
     streams.remove_trimmed(&trimmed).run().unwrap();
     looked_at.check(&*environment.disk).unwrap();
     streams.remove_postponed().run().unwrap();
-    assert_eq!(bases(&disk), all, "somebody looks");
+    assert_eq!(bases(&disk), all, "the listing is still in use");
     drop(looked_at);
     streams.remove_postponed().run().unwrap();
     assert_eq!(bases(&disk), all[2..]);
@@ -239,7 +239,10 @@ async fn missing_live_segment_is_reported_as_corruption() {
         environment::Disk::remove_file(&empty, path).unwrap();
     }
     assert!(matches!(open_at(&empty, 299, 300).err(), Some(Error::Short { .. })));
-    assert!(open_at(&empty, 300, 300).is_ok(), "nothing is left of it");
+    assert!(
+        open_at(&empty, 300, 300).is_ok(),
+        "a fully trimmed stream needs no files"
+    );
 }
 
 /// The operations on a stream, as pairs of the end offset after appending and the start offset after trimming.

@@ -17,7 +17,7 @@ fn check(text: &str, calls: &[&[i32]], expected: Expect) {
             ..Call::new(&twin, "run", args)
         }
         .run();
-        assert_eq!(outcome, naive, "{args:?} differs from the twin");
+        assert_eq!(outcome, naive, "{args:?} differs from the reference implementation");
         if let Ending::Returned(_) = outcome.ending {
             check_edge(&module, &twin, args, outcome.spent);
         }
@@ -309,5 +309,5 @@ fn guest_trap_costs_whole_budget() {
             [8]: Returned(["I32(0)"]), fuel 11, host calls 0
         "#]],
     );
-    assert_eq!(BUDGET, 1_000_000, "the snapshots say so");
+    assert_eq!(BUDGET, 1_000_000, "the snapshots assume this budget");
 }

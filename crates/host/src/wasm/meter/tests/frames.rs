@@ -29,7 +29,7 @@ fn native_stack_has_double_worst_case_margin() {
         }
         assert!(
             worst.0 * 2.0 <= STACK_BYTES_A_UNIT as f64,
-            "bytes a unit, seed: {worst:?}"
+            "bytes per unit, seed: {worst:?}"
         );
     });
 }
@@ -53,7 +53,7 @@ fn bytes_a_unit(engine: &Engine, module: &[u8]) -> f64 {
     budget.set(&mut store, Val::I64(i64::MAX)).expect("mutable i64");
     depth.set(&mut store, Val::I32(i32::MAX)).expect("mutable i32");
     let run = instance.get_func(&mut store, "run").expect("exported");
-    let error = run.call(&mut store, &[], &mut []).expect_err("it recurses for ever");
+    let error = run.call(&mut store, &[], &mut []).expect_err("it recurses forever");
     assert_eq!(error.downcast_ref(), Some(&Trap::StackOverflow));
     STACK as f64 / f64::from(i32::MAX - depth.get(&mut store).unwrap_i32())
 }

@@ -71,7 +71,7 @@ fn counts_like_its_twin(bytes: &[u8], metered: &[u8]) {
         Ending::Returned(_) | Ending::NotInstantiated => assert_eq!(outcome, naive),
         Ending::OutOfFuel | Ending::Trapped(_) => assert!(
             !matches!(naive.ending, Ending::Returned(_)),
-            "{outcome:?}, twin {naive:?}"
+            "{outcome:?}, reference {naive:?}"
         ),
         Ending::TooDeep => {}
     }

@@ -21,11 +21,12 @@ use model::Model;
 /// Flags of `app client`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+\
 Examples:
   seachange app client ledger --lang python > ledger.py
   seachange app client ./ledger --lang typescript --out ledger.ts
 
-Payloads have types where the manifest has JSON Schemas.")]
+A payload is typed if the manifest has a JSON Schema for it.")]
 pub struct Arguments {
     /// Name of an application in the cluster, or a directory with its manifest (needs no cluster)
     pub app: String,
@@ -75,7 +76,7 @@ impl Arguments {
         let in_force = app.versions.into_iter().map(|version| version.manifest);
         let mut in_force = in_force.filter(|manifest| Some(manifest.version) == app.in_force);
         let found = in_force.next();
-        let manifest = found.ok_or_else(|| Stopped::failed(format!("no version of {} answers", self.app), ""))?;
+        let manifest = found.ok_or_else(|| Stopped::failed(format!("{} has no active version", self.app), ""))?;
         let internal = super::timers::internal_commands(&admin, &self.app, manifest.version).await?;
         Ok(without(manifest, &internal))
     }
